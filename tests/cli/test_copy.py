@@ -14,6 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from tests.selection import slow
 from tests.server.api.etcd.base import b64
+from tests.support.nodes import FROM_REVISION_1
 from tests.support.waiting import TEST_SECONDS
 from uring.cli import exit_codes
 from uring.cli.commands.copy import Copy
@@ -82,7 +83,7 @@ class CopyTests(TestCase):
     timeout = TEST_SECONDS
 
     async def node(self) -> TestingNode:
-        node = await start_node()
+        node = await start_node(FROM_REVISION_1)
         self.addCleanup(node.stop)
         return node
 

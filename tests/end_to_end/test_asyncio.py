@@ -11,6 +11,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
+from tests.support.nodes import FROM_REVISION_1
 from tests.support.waiting import in_time
 from uring.client import Client
 
@@ -166,7 +167,7 @@ class AsyncioTests(ProcessTestCase):
 
         The node is named, so that its address is looked up, in a thread.
         """
-        cluster = await self.formed(1)
+        cluster = await self.formed(1, FROM_REVISION_1)
         port = cluster.servers[0].address.rpartition(":")[2]
         script = self.directory / "script.py"
         script.write_text(SCRIPT)

@@ -12,6 +12,7 @@ from contrib import SOURCE
 from contrib.cluster import free_ports
 from tests.end_to_end.base import CommandTestCase, Running
 from tests.selection import slow
+from tests.support.nodes import FROM_REVISION_1
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client
 from uring.core.recipes.values import to_json
@@ -22,7 +23,7 @@ class CommandTests(CommandTestCase):
     @slow
     async def test_commands(self) -> None:
         """Keys, members and the ring, by a client that is told of a dead node first."""
-        cluster = await self.formed(1)
+        cluster = await self.formed(1, FROM_REVISION_1)
         (dead,) = free_ports(1)
         self.endpoints = f"127.0.0.1:{dead},{cluster.servers[0].address}"
         await self.uring("put", "beep", "boop")
@@ -54,7 +55,7 @@ class CommandTests(CommandTestCase):
     @slow
     async def test_services(self) -> None:
         """Conditions, lists, transactions, and leases."""
-        cluster = await self.formed(1)
+        cluster = await self.formed(1, FROM_REVISION_1)
         self.endpoints = cluster.servers[0].address
         stored = await self.json("put", "a/1", "x")
         self.assertEqual(stored, {"key": "a/1", "revision": 2, "lease": 0})

@@ -10,6 +10,7 @@ from twisted.trial.unittest import SkipTest
 from contrib.cluster import free_ports
 from tests.end_to_end.base import START_SECONDS, ProcessTestCase
 from tests.selection import slow
+from tests.support.nodes import FROM_REVISION_1
 
 ETCDCTL = shutil.which("etcdctl")
 TXN = b'value("greeting") = "hello"\n\nput greeting goodbye\n\n\n'
@@ -34,7 +35,7 @@ class EtcdctlTests(ProcessTestCase):
         if ETCDCTL is None:
             raise SkipTest("etcdctl is not installed (Debian: apt install etcd-client)")
         (self.port,) = free_ports(1)
-        cluster = self.cluster(1, f"--etcd=127.0.0.1:{self.port}")
+        cluster = self.cluster(1, f"--etcd=127.0.0.1:{self.port}", FROM_REVISION_1)
         await cluster.start(START_SECONDS)
         for command, expected in (
             ("put greeting hello", "OK\n"),

@@ -17,6 +17,7 @@ from twisted.internet.protocol import Factory
 from tests.end_to_end.base import START_SECONDS, ProcessTestCase
 from tests.selection import slow
 from tests.support.http import RawClient, complete, masked
+from tests.support.nodes import FROM_REVISION_1
 from uring.client import Change, Client
 
 SECRET = "not for everybody"
@@ -155,7 +156,7 @@ class ServingTests(ProcessTestCase):
 
     async def paused(self, is_removed: bool) -> dict[str, bytes]:
         """Let a client with a token that is removed meanwhile ask a node that stands still."""
-        cluster = await self.formed(3)
+        cluster = await self.formed(3, FROM_REVISION_1)
         leader = await self.leader(*cluster.clients)
         port = cluster.servers[leader - 1].port
         index = next(each for each in range(3) if each != leader - 1)

@@ -13,7 +13,7 @@ from twisted.internet.task import react
 
 from tests.long.runner import Parser, Report, none_of
 from tests.support.disturbed_watch import Trial
-from tests.support.nodes import running_cluster
+from tests.support.nodes import FROM_REVISION_1, running_cluster
 
 
 async def main(reactor: Any) -> None:
@@ -24,7 +24,7 @@ async def main(reactor: Any) -> None:
     parser.add_argument("--seed", type=int, default=int(time.time()))
     asked = parser.parse_args()
     with Report() as report, report.scenario("watching") as directory:
-        async with running_cluster(directory, 3) as cluster:
+        async with running_cluster(directory, 3, FROM_REVISION_1) as cluster:
             began, chance = time.monotonic(), random.Random(asked.seed)
             trial = Trial(cluster, reactor, asked.changes, asked.disconnects, asked.kills, chance)
             await trial.run()

@@ -29,8 +29,6 @@ from uring.server.embedded import EmbeddedNode, StartFailed
 from uring.server.options import Options
 from uring.server.recovery import empty_start
 
-GENERATED = ("--initial-from-clock",)
-
 
 class Killed(Exception):
     pass
@@ -45,7 +43,7 @@ class EmptyStartTests(TestCase):
         for node_id in self.addresses:
             (self.path / f"backups-{node_id}").mkdir(parents=True)
 
-    def start(self, node_id=1, size=1, options=GENERATED):
+    def start(self, node_id=1, size=1, options=()):
         members = ",".join(f"{n}={self.addresses[n]}" for n in range(1, size + 1))
         node = EmbeddedNode(
             *(f"--id={node_id}", f"--endpoint={self.addresses[node_id]}", "--journal-mb=16"),
@@ -104,7 +102,7 @@ class EmptyStartTests(TestCase):
 
     def options(self):
         options = Options()
-        options.parseOptions(["--bootstrap", f"--backup-dir={self.path}/backups-1", *GENERATED])
+        options.parseOptions(["--bootstrap", f"--backup-dir={self.path}/backups-1"])
         return options
 
     def test_a_hung_share_is_only_a_warning_for_the_options(self):
@@ -151,7 +149,14 @@ class EmptyStartTests(TestCase):
     @slow
     async def test_a_node_starts_empty_beside_backups_once_the_check_is_off(self):
         self.add_backup(1)
+        before = clock_revision(time.time())
         node = self.start(options=["--no-initial-check-backups"])
+        self.assertGreater(await self.next_revision(node), before)
+
+    @slow
+    async def test_a_test_can_ask_for_revision_1_whatever_the_clock_says(self):
+        self.patch(empty_start, "time", mock.Mock(time=lambda: 60.0))
+        node = self.start(options=["--no-initial-from-clock"])
         self.assertEqual(await self.next_revision(node), 2)
 
     def test_the_printed_variable_turns_the_check_off_for_one_start_unless_it_is_empty(self):

@@ -91,7 +91,7 @@ class FolderTests(OnlyNodeTestCase):
         super().setUp()
         self.backups = self.top / "backups"
         self.backups.mkdir()
-        self.options += [f"--backup-dir={self.backups}", "--initial-from-clock"]
+        self.options += [f"--backup-dir={self.backups}"]
         self.patch(schedule, "FIRST_SECONDS", 0)
         self.patch(schedule, "CHECK_SECONDS", 0.02)
 

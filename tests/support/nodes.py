@@ -11,6 +11,9 @@ from contrib.cluster import free_ports
 from tests.support.etcd import HOST, Server, wait_until_healthy
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
+FROM_REVISION_1 = "--no-initial-from-clock"
+"""The node option for a test that expects certain revisions or lease IDs, as in a new etcd."""
+
 
 class Node(Server):
     """``address`` is for uring's clients, and ``endpoint`` for etcd's."""

@@ -21,10 +21,10 @@ import json, urllib.request
 from uring.testing import running_node
 for _ in range(2):
     with running_node() as node:
-        body = json.dumps(dict(key="YQ==", value="MQ==")).encode()
+        body = json.dumps(dict(key="YQ==", value="MQ==", prev_kv=True)).encode()
         url = f"http://{{node.etcd}}/v3/kv/put"
         response = urllib.request.urlopen(url, body, timeout={WAIT_SECONDS})
-        assert json.load(response)["header"]["revision"] in ("2", "3")
+        assert "prev_kv" not in json.load(response)
 print("good")
 """
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from base64 import b64encode
 from functools import partial
 from itertools import starmap
@@ -100,15 +101,15 @@ def etcd(trial: Trial) -> None:
     ]
     prefix = {"key": _base64("app/"), "range_end": _base64("app0")}
     with trial.measure("transactions"):
-        for batch in batched(puts, 100):
-            post("/v3/kv/txn", {"success": batch})
+        replies = [post("/v3/kv/txn", {"success": batch}) for batch in batched(puts, 100)]
+    first = json.loads(replies[0])["header"]["revision"]
     with trial.measure("a range"):
         post("/v3/kv/range", prefix)
     with trial.measure("a sorted range"):
         post("/v3/kv/range", prefix | {"sort_target": "MOD", "sort_order": "DESCEND"})
     with trial.measure("one key at an old revision", is_constant=True):
         for _ in range(REPEATS):
-            post("/v3/kv/range", {"key": puts[0]["request_put"]["key"], "revision": 2})
+            post("/v3/kv/range", {"key": puts[0]["request_put"]["key"], "revision": first})
     with trial.measure("deleting a range"):
         post("/v3/kv/deleterange", prefix)
 

@@ -15,6 +15,7 @@ TOPICS = {
         "initial-cluster",
         "initial-wait-for-all",
         "initial-from-clock",
+        "no-initial-from-clock",
         "initial-check-backups",
         "no-initial-check-backups",
         "initial-token",

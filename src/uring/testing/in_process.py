@@ -19,6 +19,7 @@ from twisted.internet.threads import blockingCallFromThread
 
 from uring.client.endpoint_override import redirected_to
 from uring.core.engine.interface import Engine
+from uring.core.keyspace.successor_revision import clock_revision
 from uring.server.embedded import EmbeddedNode
 from uring.utils.reactor.second_reactor import SecondReactor
 
@@ -101,6 +102,8 @@ async def _start(options: tuple[str, ...], reactor: Any = None) -> TestingNode:
             f"--data-dir={directory.name}/data",
             "--journal-mb=16",
             "--disk-reserve-mb=0",
+            # A test may have frozen the clock at a date that a real node would refuse.
+            *([] if clock_revision(time.time()) else ["--no-initial-from-clock"]),
             *options,
             reactor=reactor,
         )

@@ -15,6 +15,7 @@ from tests.client.all_classes.flavours import Sync
 from tests.client.all_classes.relay import NO_WEBSOCKET
 from tests.selection import slow
 from tests.support.etcd import HOST, running_etcd, wait_until_healthy
+from tests.support.nodes import FROM_REVISION_1
 from tests.support.programs import Program, children, paused, python
 from tests.support.servers import is_listening
 from tests.support.waiting import WAIT_SECONDS
@@ -54,7 +55,9 @@ class OnNode(BlockingTestCase):
         return program, f"{HOST}:{port}"
 
     def run_founder(self, data):
-        return self.run_node("-b", f"--data-dir={data}", "--disk-reserve-mb=0", "--journal-mb=16")
+        """A replacement repeats revisions and lease IDs, which is the harder case for a client."""
+        small = "--disk-reserve-mb=0", "--journal-mb=16"
+        return self.run_node("-b", f"--data-dir={data}", FROM_REVISION_1, *small)
 
     def start_server(self):
         self.data = self.folder / "data"

@@ -14,6 +14,11 @@ Two of the Kubernetes checks need etcd 3.5.13 or later::
 """
 
 from tests.support.etcd import running_etcd
-from tests.support.nodes import running_nodes
+from tests.support.nodes import FROM_REVISION_1, running_nodes
 
-RUNNING = {"etcd": running_etcd, "uring": running_nodes}
+
+def _running_uring(directory, count, *options, **more):
+    return running_nodes(directory, count, FROM_REVISION_1, *options, **more)
+
+
+RUNNING = {"etcd": running_etcd, "uring": _running_uring}

@@ -22,6 +22,7 @@ from tests.long.faults.injector import KINDS, PROCESSES, SURROUNDINGS, Injector,
 from tests.long.faults.network import Network
 from tests.long.faults.nodes import Cluster, Slot
 from tests.long.faults.watching import Watcher, check_watches
+from tests.support.nodes import FROM_REVISION_1
 from tests.support.waiting import TimedOut
 from uring.client import Client
 from uring.errors import UringError
@@ -94,7 +95,7 @@ class Campaign:
 
     def __attrs_post_init__(self) -> None:
         self.history = History(self._random("keys"))
-        options = self.plan.options
+        options = (*self.plan.options, FROM_REVISION_1)  # the watches start there
         if self.plan.secret:
             secret = self.directory / "secret"
             secret.write_text(f"{self._random('secret').getrandbits(256):064x}\n")

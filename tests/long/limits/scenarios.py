@@ -106,7 +106,8 @@ def reads(node):
     everything = prefix("key/")
     count = {"request_range": {**everything, "count_only": True}}
     oldest = json.loads(node.etcd("kv/range", {"key": b64("a")}))["header"]["revision"]
-    old = {**everything, "limit": 500, "revision": max(1, int(oldest) - 80_000)}
+    age = min(80_000, node.count("key/"))  # each key has taken one revision
+    old = {**everything, "limit": 500, "revision": int(oldest) - age}
     yield "count all keys", lambda: node.etcd("kv/range", {**everything, "limit": 1})
     yield "read all keys", lambda: node.etcd("kv/range", everything)
     with suppress(SkipTest):

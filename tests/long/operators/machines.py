@@ -129,7 +129,7 @@ class Node(Machine):
         return python(
             *("-m", "twisted", "uring", f"--id={self.number}", f"--endpoint={self.address}"),
             f"--initial-cluster={members}",
-            *("--initial-wait-for-all", "--initial-from-clock"),
+            "--initial-wait-for-all",
             f"--data-dir={self.stores[DATA]}",
             f"--backup-dir={self.stores[NODE_BACKUP]}",
             *("--backup-interval-s=1", "--backup-keep=8", "--journal-mb=16"),

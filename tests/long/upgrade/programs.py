@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from functools import partial
 from pathlib import Path
 
 from contrib import Cluster, UringServer
@@ -30,7 +31,9 @@ class MixedCluster(Cluster):
     def __init__(self, *arguments, **options):
         super().__init__(*arguments, **options)
         names = ("peers", "bootstrap", "data_dir", "log_file", "options")
+        # The participants watch from revision 1.  Every release understands the variable.
+        node = partial(Node, environment={"URING_INITIAL_FROM_CLOCK": "false"})
         self.servers = [
-            Node(each.node_id, each.port, **{name: getattr(each, name) for name in names})
+            node(each.node_id, each.port, **{name: getattr(each, name) for name in names})
             for each in self.servers
         ]

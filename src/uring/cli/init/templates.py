@@ -66,8 +66,6 @@ def forming(members: Mapping[int, Address], token_digest: str) -> str:
 initial-cluster = "{cluster}"
 initial-wait-for-all = true
 initial-token = "{token_digest}"
-# Fencing tokens start above those of any earlier cluster.
-initial-from-clock = true
 """
 
 

@@ -126,7 +126,7 @@ def _ways_out_alone(settings: Settings, path: Path) -> str:
     if not has_data(path):
         return (
             f'restore a backup: run "{restore}".  To start empty, run "rm '
-            f'{shlex.quote(str(path / MARKER))}", and add --initial-from-clock'
+            f'{shlex.quote(str(path / MARKER))}"'
         )
     keep = (
         f'continue with these files under higher fencing tokens: run "{recover_command(settings)}"'
