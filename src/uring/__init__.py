@@ -123,7 +123,7 @@ Both:
 - ``database``: the short name by which Celery's settings select the scheduler for its database.
 """
 
-__version__ = "0.20.0"
+__version__ = "0.21.0"
 
 TYPE_CHECKING = False  # importing ``typing`` would slow down every command
 if not TYPE_CHECKING:  # or type checkers would accept any name

@@ -29,7 +29,7 @@ The service sample, ``fixtures/COMMIT-service.tar.xz``, is what ``service_progra
 
 - ``uring-node``: the folder of ``uring up -- COMMAND``, with partitions and a named ring
 - ``a``, ``b``: the ``FolderStorage`` roots and the directories of the ring's workers
-- ``backup``: the ring's backup
+- ``backup``: the ring's backup, whose newest state has patches from 0.20.0 on
 - ``service.json``: the files of two states of that backup, and the partitions' fencing tokens
 """
 

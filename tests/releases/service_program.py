@@ -12,7 +12,7 @@ import sqlite3
 import subprocess
 import sys
 import time
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -20,7 +20,7 @@ from uring.client.sync import Client, FolderStorage
 
 RING, VNODES = "tenants", 4
 PARTITIONS, PAUSED = 8, 3
-MIRRORED_BYTES = 9 << 20
+PAGES = 2304
 """The size of a database for which the backup keeps a mirror."""
 WAIT_SECONDS = 60
 
@@ -45,10 +45,14 @@ def describe(path):
     if path.suffix == ".sqlite3":
         with closing(sqlite3.connect(path)) as database:
             notes = [text for (text,) in database.execute("SELECT text FROM notes")]
-            return {
+            found = {
                 "notes": notes,
                 "check": database.execute("PRAGMA integrity_check").fetchone()[0],
             }
+            if database.execute("PRAGMA table_info(pages)").fetchall():
+                marked = database.execute("SELECT rowid FROM pages WHERE mark")
+                found["marked"] = [number for (number,) in marked]
+            return found
     status = path.stat()
     return {
         "sha256": hashlib.sha256(path.read_bytes()).hexdigest(),
@@ -133,7 +137,8 @@ def write_ring(ring):
     """Leave states from before and after a move in the backup."""
     Path("backup").mkdir()
     ring.create(VNODES)
-    with join(ring, "a") as a:
+    # The large database outlasts the workers, because a checkpoint would replace its patches.
+    with ExitStack() as databases, join(ring, "a") as a:
         for vnode in range(VNODES):
             with a.serving(vnode=vnode):
                 create_files(Path(f"a/vnodes/{vnode}"))
@@ -144,21 +149,29 @@ def write_ring(ring):
             earlier = change_vnodes({"a": a, "b": b}, add_files)
             moment = time.time()
             change_vnodes({"a": a, "b": b}, delete_files)
-            files = write_large_database(a)
+            files = write_large_database(a, databases)
     assert restore("--before", moment) == earlier
     return {"files": files, "earlier": {"before": moment, "files": earlier}}
 
 
-def write_large_database(worker):
-    """Change an open database between two rounds, so that a mirror gets the change from its log."""
+def write_large_database(worker, databases):
+    """Change an open database between rounds, so that a mirror gets the changes from its log.
+
+    The last change touches pages all over the file, which the backup stores as a patch.
+    """
     folder = min(Path("a/vnodes").glob("[0-9]"))
     path = folder / "db.sqlite3"
-    with worker.serving(vnode=int(folder.name)), closing(sqlite3.connect(path)) as database:
-        database.execute(f"CREATE TABLE padding AS SELECT zeroblob({MIRRORED_BYTES})")
+    with worker.serving(vnode=int(folder.name)):
+        database = databases.enter_context(closing(sqlite3.connect(path)))
+        with database:
+            database.execute("CREATE TABLE pages (mark, padding)")
+            database.executemany("INSERT INTO pages VALUES (0, ?)", [(bytes(4000),)] * PAGES)
         for text in ("large", "in the log"):
             add_note(path, text)
-            files = wait_for_backup()
-    return files
+            wait_for_backup()
+        with database:
+            database.execute("UPDATE pages SET mark = 2 WHERE rowid % 100 = 0")
+        return wait_for_backup()
 
 
 def work_on_partitions(client, count, work):

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.releases import samples, service_program
 from tests.releases.catalog import BY_NAME, RELEASES
 from tests.releases.fixture import extract, recorded
-from tests.releases.service_program import PARTITIONS, PAUSED, RING, VNODES
+from tests.releases.service_program import PAGES, PARTITIONS, PAUSED, RING, VNODES
 from tests.selection import slow
 from uring.client.ring_files.backups.shared.restoring import Reader, activity_of
 
@@ -65,10 +65,22 @@ class BackupChecks:
         self.assertEqual(self.run_service("recover")["files"], self.left["files"])
 
 
+class PatchChecks:
+    def test_a_database_with_patches_is_restored_with_its_changed_rows(self):
+        (name,) = (name for name, found in self.left["files"].items() if "marked" in found)
+        vnode, file = name.split("/")
+        manifest = Reader(str(self.folder / "backup"), RING, None).choose(int(vnode))[0]
+        self.assertTrue(manifest.entries[file].patches)
+        with chdir(self.folder):
+            restored = service_program.restore("--vnode", vnode)[name]
+        self.assertEqual(restored["marked"], list(range(100, PAGES, 100)))
+
+
 def class_for(release):
     """Return the tests of one release, in a class such as ``Release_0_13_0_Tests``."""
     name = f"Release_{release.name.replace('.', '_')}_Tests"
-    bases = (ServiceChecks, BackupChecks, SynchronousTestCase)
+    patch_checks = [PatchChecks] if release.is_at_least("0.20.0") else []
+    bases = (ServiceChecks, BackupChecks, *patch_checks, SynchronousTestCase)
     return slow(type(name, bases, {"release": release}))
 
 
@@ -86,7 +98,7 @@ class ActivityTests(SynchronousTestCase):
 
 
 @slow
-class NextReleaseTests(ServiceChecks, SynchronousTestCase):
+class NextReleaseTests(ServiceChecks, PatchChecks, SynchronousTestCase):
     """The sample that ``bin/release`` would record for this checkout."""
 
     def unpack(self):
