@@ -3,7 +3,6 @@
 from collections import Counter
 from unittest.mock import Mock
 
-from attrs import evolve
 from twisted.internet.task import Clock
 
 from tests.client import base
@@ -89,27 +88,6 @@ class BalancingTests(AssignmentsTestCase):
         self.pass_time(BALANCED)
         self.assertEqual(self.count_starts(), 1)
         self.assertEqual((sum(self.view()["loads"]), self.view()["too_heavy"]), (1, []))
-
-    @slow
-    def test_a_set_settles_beside_a_worker_that_reports_no_items(self):
-        """That is how a worker of 0.19.1 registers and reports."""
-        new_client = self.cluster.client
-
-        def old_client():
-            client = new_client()
-            bots = client.assignments("bots", 16, value="old")
-            bots.partitions._worker = evolve(bots.partitions._worker, balance="count")
-            client.assignments = lambda *arguments, **options: bots
-            return client
-
-        self.begin("old", old_client(), settle=0)
-        self.begin_with_six_items("ab")
-        self.pass_time(2 * BALANCED)
-        starts = self.count_starts()
-        self.pass_time(3 * BALANCED)
-        self.assertEqual((len(self.owners), self.count_starts()), (6, starts))
-        reporting = [worker["reports_load"] for worker in self.view()["workers"]]
-        self.assertEqual(reporting, [False, True, True])
 
     @slow
     def test_with_a_thousand_items_only_those_move_that_must(self):

@@ -118,7 +118,7 @@ class RouterTests(Cases, RouterTestCase):
         self.servers.append(server)
         answer = await server.start()
         self.assertEqual(answer["type"], "lifespan.startup.failed")
-        self.assertIn("0.19.1, so a key could get two owners; stop all", answer["message"])
+        self.assertIn("themselves, so a key could get two owners; stop all", answer["message"])
         await asyncio.gather(server.lifespan.task, return_exceptions=True)
 
     async def test_keys_wait_until_a_stopping_worker_with_plain_keys_is_gone(self):
@@ -131,7 +131,7 @@ class RouterTests(Cases, RouterTestCase):
 
     async def test_a_worker_that_records_plain_keys_does_not_join(self):
         _, record = await self.registration(await self.worker(key=COOKIE))
-        self.assertTrue(record.tag, "0.19.1 would join")
+        self.assertTrue(record.tag)
         server = await self.serve(self.router(self.application("b")))
         self.assertNotExecuted(await server.request("/rooms/k"), "has not joined")
 

@@ -18,8 +18,8 @@ had, with every write from before the time that this restore, or any earlier one
 - ``uploads``: one vnode gets 100 uploads a second, and a slow one.  The backup must stay current,
   and each restored row must have its file.
 - ``mixed``: workers of this checkout and of the latest release exchange vnodes, and are upgraded
-  one by one.  The commands of both releases restore their backup, which has patches only while no
-  worker of the release runs.  It needs git's history, as does the next one.
+  one by one.  The commands of both releases restore their backup.  It needs git's history, as
+  does the next one.
 - ``claims``: restored copies of the cluster have production's ``backup=``, and must not write
   there.  After the loss of the cluster, each documented recovery must end with a working backup.
 - ``orders``: one command recovers a machine, a site or a tenant, despite further faults.  To run

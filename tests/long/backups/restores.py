@@ -23,7 +23,6 @@ class Restores:
         self.comparisons = 0
         self.patched = 0
         """How many of the states that this process has restored had patches."""
-        self.refusals = 0
         self.faults = []
         self._site = site
         self._lock = threading.Lock()
@@ -51,10 +50,10 @@ class Restores:
         )
         return now
 
-    def expect_every_write(self, may_refuse=None):
+    def expect_every_write(self):
         now = self.wait_until_current()
         self._promise(dict.fromkeys(range(VNODES), now))
-        self.restore(may_refuse=may_refuse)
+        self.restore()
 
     def expect_recorded_writes(self):
         """Like ``expect_every_write``, but take the workers' word, on which the doctor relies."""
@@ -69,18 +68,15 @@ class Restores:
         self._promise(dict.fromkeys(range(VNODES), now))
         self.restore()
 
-    def restore(self, *options, may_refuse=None):
-        """Run ``uring ring restore``, and compare its files.
-
-        :param may_refuse: The pattern of the reasons for which it may fail, and write nothing.
-        """
+    def restore(self, *options):
+        """Run ``uring ring restore``, and compare its files."""
         with self._target() as target:
-            if not self._restore_to(target, *options, may_refuse=may_refuse)[0]:
+            if not self._restore_to(target, *options)[0]:
                 assert not any(target.iterdir()), "a failed restore has left files"
 
-    def check(self, may_refuse=None):
+    def check(self):
         """Run ``uring ring restore --check``, which also reads the earlier states."""
-        self._run("--check", may_refuse=may_refuse)
+        self._run("--check")
 
     def put_back(self, worker):
         """Restore a worker's vnodes as its root, and return the command's result."""
@@ -126,21 +122,17 @@ class Restores:
         with tempfile.TemporaryDirectory(prefix="restored-", dir=self._site.directory) as folder:
             yield Path(folder)
 
-    def _run(self, *arguments, may_refuse=None):
+    def _run(self, *arguments):
         command = "--json", "ring", "restore", self._site.backup, *arguments, "--ring", RING
         done = self._site.uring(*command)
-        reasons = [line for line in done.stderr.splitlines() if line.startswith("  vnode ")]
-        if may_refuse and done.returncode and reasons and all(map(may_refuse.match, reasons)):
-            self.refusals += 1
-            return None
         if done.returncode:
             self.faults.append(f"the restore has failed: {done.stdout}{done.stderr}".strip())
             return None
         return json.loads(done.stdout)
 
-    def _restore_to(self, target, *options, may_refuse=None):
+    def _restore_to(self, target, *options):
         promised = self._promised.copy()
-        if not (result := self._run(target, *options, may_refuse=may_refuse)):
+        if not (result := self._run(target, *options)):
             return None, {}
         times = {it: max(promised[it], result["complete_at"] or 0.0) for it in result["vnodes"]}
         with self._target() as copy:  # reading a database can change its files

@@ -49,7 +49,6 @@ class Worker(Program):
         self.root = site.directory / disk / "vnodes"
         self.url = f"http://127.0.0.1:{port}"
         self.is_leaving = False
-        self.is_release = False
         self._site = site
         self._earlier_joins = 0
 
@@ -57,7 +56,6 @@ class Worker(Program):
         self.command = [*self._command, json.dumps(self._site.storage_options, default=str)]
         self._options["env"] = self._site.environment()
         self.is_leaving = False
-        self.is_release = self._site.is_release
         self._earlier_joins = self._count_joins() if self.log.exists() else 0
         super().start()
 
@@ -101,7 +99,6 @@ class Site(Deployment):
         self.program = "blocking"
         self.source = source
         """The folder from which commands and starting workers import uring."""
-        self.is_release = False
         """Whether that is the latest release."""
         self.storage_options = {
             "backup": directory / "backup",
@@ -212,8 +209,7 @@ class Site(Deployment):
 
     def run_printed(self, name, text):
         (command,) = re.findall(f"uring (ring {name} .*)", text)
-        consent = [] if self.is_release else ["--yes"]  # 0.19.1 does not ask
-        done = self.uring(*shlex.split(command), *consent)
+        done = self.uring(*shlex.split(command), "--yes")
         assert not done.returncode, f"{command} has failed: {done.stdout}{done.stderr}"
 
     def check_end(self):

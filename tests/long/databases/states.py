@@ -163,7 +163,7 @@ class _Child:
         for _ in range(FAILURES_MAX):
             self._heartbeat = dawdling_heartbeat()
             self._ask(OPEN)
-            staged = self._ask(Stage(0, OWNER, time.time(), False, [], may_patch=True))
+            staged = self._ask(Stage(0, OWNER, time.time(), False, []))
             if staged.is_new:
                 assert not any(self._ask(Publish()).outcomes.values())
             if not staged.stale:

@@ -10,8 +10,7 @@ Each message is a JSON object with a four-byte length prefix, and the receiver a
     <- {"ack":"HandoffFinish"}
 
 ``data`` is base64-encoded.  ``next`` is the first chunk that the receiver is missing, so an
-interrupted transfer resumes there.  ``cluster`` is the ID of the sender's cluster, which workers of
-0.19.1 neither send nor check.
+interrupted transfer resumes there.  ``cluster`` is the ID of the sender's cluster.
 """
 
 from __future__ import annotations

@@ -48,8 +48,8 @@ def check_kind(record: Worker, other: Worker) -> None:
         raise InvalidValue(
             "this Router records only digests of its keys, because they come from a cookie or an "
             f"Authorization header, but the worker {other.process!r} records the keys themselves, "
-            "as all do up to 0.19.1, so a key could get two owners; stop all of those workers "
-            "first, and if one was killed, wait for its ttl"
+            "so a key could get two owners; stop all such workers first, and if one was killed, "
+            "wait for its ttl"
         )
     if other.kind != record.kind:
         raise InvalidValue(

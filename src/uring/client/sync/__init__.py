@@ -88,9 +88,9 @@ class Client(BaseClient):
     seconds during a watch or a wait for a lock.  It sends no pings to etcd.  Large transfers do not
     cause a failover, but may need a longer ``timeout``.
 
-    The client remembers the 16 newest addresses of members.  It learns none over REST, from etcd or
-    from a node of 0.19.1.  Many programs use the port 8080, so the client sends its token to that
-    default address only after the server has named itself as uring.
+    The client remembers the 16 newest addresses of members.  It learns none over REST or from etcd.
+    Many programs use the port 8080, so the client sends its token to that default address
+    only after the server has named itself as uring.
 
     Under gevent without patched threads, the witness process cannot be started, and the features
     that use it log a warning.  Under freezegun or time-machine, schedules and timers follow the

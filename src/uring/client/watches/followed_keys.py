@@ -28,8 +28,8 @@ class FollowedKeys:
 
     The first result contains the existing keys.  After that, there is one result per transaction.
     The same dictionary is updated in place until the keys have to be reloaded.  If ``start`` is
-    given, only keys changed at or after that revision are included.  The events of a 0.19.1 node
-    have no leases, so a changed key then has a ``lease`` of 0.  For ``raises``, see RecipeWatch.
+    given, only keys changed at or after that revision are included.  For ``raises``, see
+    RecipeWatch.
     """
 
     def __init__(

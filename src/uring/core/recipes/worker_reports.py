@@ -101,7 +101,7 @@ class BackupReport(Stored, frozen=True):
     """Why it cannot rule out a copy of its disk.  This continues a sentence about the worker."""
     conflict: BackupConflict | None = None
     reads_patches: bool = False
-    """Whether the worker's release can read a backup with patches."""
+    """Always written as true.  Beside a worker that lacks it, those of 0.20.0 write no patches."""
 
     def age_at(self, now: float) -> float:
         """Return the age at a Unix time.  It keeps rising if the worker's reports stop."""

@@ -54,7 +54,7 @@ class Health(Struct, frozen=True):
     """The free disk space, in bytes, below which the node rejects new data."""
     disk_free: int = -1
     feature_level_supported: int = 1
-    """The highest cluster version that the node supports.  Peers of 0.19.1 use this name."""
+    """The highest cluster version that the node supports.  Peers exchange it under this name."""
     wall_time: float = 0.0
     """The node's clock as a Unix timestamp.  Clients use it to compute the cluster's time."""
     commands: int = 0

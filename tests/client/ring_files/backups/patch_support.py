@@ -25,7 +25,6 @@ class PatchTestCase(MirrorTestCase):
         super().setUp()
         self.patch(patching, "IDLE_CHUNKS", 3)
         self.patch(sqlite_mirrors, "RENEWAL_DELAY_SECONDS", 0)
-        self.a.may_patch = True
         self.back_up(SCATTER)
 
     def manifest(self):

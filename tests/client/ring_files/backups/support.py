@@ -139,7 +139,6 @@ class Machine:
         self.owner = Owner(name, token, lease=1)
         self.keep = keep
         self.opening = replace(OPEN, worker=name)
-        self.may_patch = False
         self.locked = []
         self.on_heartbeat = lambda holds_database: None
         self._test = test
@@ -172,8 +171,7 @@ class Machine:
             self.open()
         self._test.clock.advance(1)
         self.began = self._test.clock.seconds() + self._test.clock_error
-        request = Stage(vnode, self.owner, self.began, began_empty, list(mapped))
-        return self.ask(replace(request, may_patch=self.may_patch))
+        return self.ask(Stage(vnode, self.owner, self.began, began_empty, list(mapped)))
 
     def publish(self):
         outcomes = self.ask(Publish()).outcomes | self.ask(Flush()).outcomes

@@ -2,8 +2,6 @@
 
 import hashlib
 import shutil
-import subprocess
-import sys
 import tarfile
 from pathlib import Path
 from tempfile import mkdtemp
@@ -15,9 +13,6 @@ from tests.client.ring_files.backups.both_stores import for_both_stores
 from tests.client.ring_files.backups.mirror_support import changed_rows, update
 from tests.client.ring_files.backups.patch_support import SCATTER, PatchTestCase
 from tests.client.ring_files.backups.support import DAY, RING, BackupTestCase
-from tests.selection import slow
-from tests.support.older_release import older_source
-from tests.support.programs import environment
 from uring.cli import exit_codes
 from uring.cli.main import main
 from uring.cli.rings.orders.preview import Preview, Rollback
@@ -157,21 +152,3 @@ class SampleTests(BackupTestCase):
         self.assertEqual(
             changed_rows(restored), [1, 5, 7, 9, 13, 14, 17, 21, 25, 28, 29, 33, 35, 37]
         )
-
-
-@slow
-class LatestReleaseTests(PatchTestCase):
-    def restore_with_release(self, *words):
-        command = [sys.executable, "-m", "uring", "ring", "restore", self.backup, *words]
-        variables = environment(self.base) | {"PYTHONPATH": older_source("0.19.1")}
-        options = ["--ring", RING, "--vnode", "1"]
-        return subprocess.run([*command, *options], env=variables, capture_output=True, text=True)
-
-    def test_its_command_refuses_a_state_with_patches_and_restores_an_earlier_one(self):
-        target = Path(mkdtemp(dir=self.base))
-        done = self.restore_with_release(target, "--skip-damaged")
-        self.assertEqual((done.returncode, list(target.iterdir())), (exit_codes.FAILED, []))
-        self.assertIn("2.json is damaged", done.stderr)
-        done = self.restore_with_release(target, "--before", str(self.clock.seconds() + 1))
-        self.assertIn("2.json is damaged", done.stderr)
-        self.assertEqual(changed_rows(target / "1/db"), [1])

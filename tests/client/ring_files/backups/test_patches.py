@@ -101,14 +101,6 @@ class FallbackTests(PatchTestCase):
         self.a.restart()
         self.assert_leaves_no_patch("SELECT 1")
 
-    def test_without_permission_a_busy_database_loses_its_patches(self):
-        self.a.may_patch = False
-        self.assert_leaves_no_patch()
-
-    def test_without_permission_an_idle_database_loses_its_patches(self):
-        self.a.may_patch = False
-        self.assert_leaves_no_patch("SELECT 1")
-
     def test_a_state_of_another_worker_is_not_patched(self):
         self.application.run("CLOSE")
         self.b.back_up({"db": self.path.read_bytes().replace(b"notes", b"NOTES")})
@@ -169,11 +161,6 @@ class PauseTests(PatchTestCase):
         self.back_up(SCATTER)
         self.assertEqual(self.new_objects(), (2, 1))
         self.assert_is_current()
-
-    def test_without_permission_the_patches_go_even_in_a_pause(self):
-        self.a.may_patch = False
-        self.back_up()
-        self.assertEqual(self.entry().patches, [])
 
     def test_a_new_child_removes_the_patches_even_in_a_pause(self):
         self.a.restart()

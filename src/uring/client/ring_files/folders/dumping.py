@@ -137,7 +137,7 @@ def _read_parts(snapshot: Snapshot, path: str) -> Iterator[Part]:
     status = snapshot.entries[path]
     size = status.st_size
     name = os.fsencode(path.removeprefix(snapshot.folder + os.sep))
-    create_part = partial(Part, name, status.st_mode, status.st_mtime_ns, has_manifest=True)
+    create_part = partial(Part, name, status.st_mode, status.st_mtime_ns)
     if stat.S_ISDIR(status.st_mode) or not size:
         yield create_part()
         return

@@ -62,7 +62,7 @@ class Header(msgspec.Struct, array_like=True):
     """The number of its files and subfolders."""
     page: Page | None = None
     mode: int | None = None
-    """The mode of the vnode's own folder.  Workers up to 0.19.1 neither send nor read it."""
+    """The mode of the vnode's own folder."""
 
 
 class Part(msgspec.Struct, array_like=True):
@@ -77,8 +77,6 @@ class Part(msgspec.Struct, array_like=True):
     is_last: bool = True
     header: Header | None = None
     """Only a piece's first part has one."""
-    has_manifest: bool = False
-    """Always true.  Workers of 0.19.1 read it."""
 
 
 _DECODER = msgspec.msgpack.Decoder(Annotated[list[Part], msgspec.Meta(min_length=1)])

@@ -213,4 +213,3 @@ class Record(Struct, frozen=True):
     It is None until the first one has been recorded.
     """
     foreign: tuple[ForeignDirectory, ...] = ()
-    """Nodes of 0.19.1 erase this field, and each worker's next attempt restores its entry."""

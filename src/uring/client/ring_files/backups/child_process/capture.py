@@ -101,7 +101,7 @@ class Capture:
         self._is_same_tenure = is_same_owner and not self.replaces_other_disk
         self._contents = Contents(folder, self._previous_entries(), patterns, writer, scratch)
         previous_at = None if previous is None else previous.moment
-        patcher = Patcher(writer, request.may_patch)
+        patcher = Patcher(writer)
         self._databases = Databases(self._contents, last_resort, mirrors, patcher, previous_at)
 
     def run(self) -> Manifest:
@@ -555,7 +555,7 @@ class Databases:
             entry = None
         if entry and not entry.patches:
             return entry
-        if entry and self._patcher.is_allowed and self._mirrors.is_pausing(path):
+        if entry and self._mirrors.is_pausing(path):
             return entry
         previous = contents.previous.get(name)
         if previous is not None and not previous.is_database:

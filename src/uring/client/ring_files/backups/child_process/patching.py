@@ -31,11 +31,8 @@ IDLE_CHUNKS = 16
 
 
 class Patcher:
-    """:param is_allowed: Whether all running workers can read patches."""
-
-    def __init__(self, writer: ManifestWriter, is_allowed: bool) -> None:
+    def __init__(self, writer: ManifestWriter) -> None:
         self._writer = writer
-        self.is_allowed = is_allowed
 
     def store(
         self, entry: Entry, copy: Copy, written: WrittenBlocks, previous: Entry | None
@@ -56,7 +53,7 @@ class Patcher:
     def _blocks_since(self, previous: Entry, written: WrittenBlocks) -> set[int] | None:
         """Return None if all outdated chunks must be stored, which leaves no patches."""
         is_mostly_patches = 2 * len(previous.patches) >= len(previous.chunks)
-        if is_mostly_patches or not self.is_allowed or not self._writer.has_chunks(previous):
+        if is_mostly_patches or not self._writer.has_chunks(previous):
             return None
         return written.since(previous)
 

@@ -66,8 +66,6 @@ class Stage(Message, frozen=True):
     """The names of the files that the worker can change through a mapping."""
     is_in_doubt: bool = False
     """Whether the vnode's last manifest has failed to be published, but could still appear."""
-    may_patch: bool = False
-    """Whether all running workers can read patches.  A worker of 0.19.1 never says so."""
 
 
 class Staged(Message, frozen=True):
