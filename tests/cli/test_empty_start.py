@@ -70,7 +70,7 @@ class ReleaseTests(StartTestCase):
             self.deploy(f"new-{number}", below, pwd)
             self.assertIn(str(earlier), self.objections(name))
             self.assertIn(f"URING_NODE_DIR={earlier} uring up -- true", self.refusal(name))
-            self.assertEqual(self.objections("another-service"), "")
+            self.assertNotIn("an earlier release", self.objections("another-service"))
 
     def test_the_default_folder_is_refused_whether_or_not_pwd_has_the_link(self):
         self.deploy("1", pwd=False)
@@ -88,7 +88,7 @@ class ReleaseTests(StartTestCase):
             record_service(self.shop / "current", each / "node")
         self.deploy("2")
         self.assertIn(str(earlier), self.refusal("a"))
-        self.assertEqual(self.objections("b"), "")
+        self.assertNotIn("an earlier release", self.objections("b"))
 
     def test_an_earlier_node_without_users_data_is_no_objection(self):
         self.deploy("1")
@@ -133,10 +133,12 @@ class ReleaseTests(StartTestCase):
         (folder / "token").write_text("")
         self.assertEqual(self.objections("a"), "")
 
-    def test_deleting_the_link_to_a_folder_resets_the_service(self):
+    def test_a_deleted_link_is_an_objection_only_if_its_node_is_needed(self):
         (self.shop / "a").symlink_to(self.blog)
         self.run_node("a")
         (self.shop / "a").unlink()
+        self.assertIn(f"has its data in {self.blog}", self.refusal("a"))
+        self.patch(empty_start, "is_needed", lambda folder: False)
         self.assertEqual(self.objections("a"), "")
 
     def test_an_unreadable_node_of_the_directory_counts_as_data(self):
@@ -155,6 +157,45 @@ class ReleaseTests(StartTestCase):
     def test_a_link_to_another_directory_of_the_same_name_is_ignored(self):
         (self.shop.parent / "link").symlink_to(self.root / "elsewhere/shop")
         self.assertEqual(list(earlier_nodes._links_to(self.shop)), [])
+
+
+class NamedFolderTests(StartTestCase):
+    def test_a_folder_on_record_is_refused_while_its_disk_is_not_mounted(self):
+        shutil.rmtree(self.run_node("mnt/node").parent)
+        self.assertIn("a node has run there", self.refusal("mnt/node"))
+        self.run_node("another-service")  # tidies up the directory's records
+        os.chdir(self.blog)
+        (self.shop / "mnt/node").mkdir(parents=True)
+        self.assertIn("a node has run there", self.refusal(self.shop / "mnt/node"))
+
+    def test_a_folder_is_missed_although_a_link_to_it_has_gone_too(self):
+        (self.shop / "link").symlink_to(self.blog)
+        shutil.rmtree(self.run_node("link/a"))
+        (self.shop / "link").unlink()
+        self.assertIn("a node has run there", self.refusal("link/a"))
+
+    def test_deleting_the_default_folder_resets_the_service(self):
+        shutil.rmtree(self.run_node(None))
+        self.assertEqual(self.objections(None), "")
+
+    def test_a_first_start_that_never_finished_can_be_retried(self):
+        folder = self.run_node("a")
+        (folder / "node").rename(folder / "node.new")
+        self.assertEqual(self.objections("a"), "")
+
+    def test_another_folder_is_refused_while_the_directorys_node_is_needed(self):
+        earlier = self.run_node("a")
+        self.assertIn(f"URING_NODE_DIR={earlier} uring up -- true", self.refusal("typo"))
+        self.patch(empty_start, "is_needed", lambda folder: False)
+        self.assertEqual(self.objections("typo"), "")
+
+    def test_nodes_of_a_parent_or_of_the_home_directory_are_no_objection(self):
+        self.run_node("a")
+        os.chdir(self.shop / "jobs")
+        self.assertEqual(self.objections("b"), "")
+        os.chdir(self.shop.parent)
+        self.run_node("c")
+        self.assertEqual(self.objections("d"), "")
 
 
 class BackupFolderTests(StartTestCase):

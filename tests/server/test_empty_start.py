@@ -1,5 +1,6 @@
 """Nodes without data, with the options that ``uring init`` generates."""
 
+import errno
 import io
 import os
 import shutil
@@ -71,6 +72,13 @@ class EmptyStartTests(TestCase):
     def test_a_single_node_creates_nothing_beside_backups(self):
         self.add_backup(1)
         self.assert_refused("uring restore .* --replace .* To start empty")
+
+    def test_a_file_that_cannot_be_inspected_or_read_may_be_a_backup(self):
+        file = self.path / "backups-1/today"
+        file.touch()
+        for owner, name in ((contents, "is_file"), (contents, "read_manifest")):
+            with mock.patch.object(owner, name, side_effect=OSError(errno.EIO, "I/O error")):
+                self.assert_refused("has backups")
 
     def test_the_public_status_of_a_non_member_lacks_the_first_tokens_hash(self):
         self.patch(sys, "orig_argv", ["twist", "uring"])

@@ -20,8 +20,8 @@ from uring.raft_node.store.directory import JOURNAL, has_data
 from uring.server.recovery.restore import Restored, check_target, restore_file
 from uring.server.run_as_owner import as_owner
 from uring.utils.inputs.addresses import without_scheme
-from uring.utils.inputs.files import exists
 from uring.utils.inputs.token_files import read_token
+from uring.utils.system.file_checks import exists, is_dir
 from uring.utils.system.file_locks import try_lock
 
 _DEFAULT_FOLDER = Path(SERVICE_FOLDER)
@@ -53,7 +53,7 @@ class ServiceTarget:
         return self.folder.data
 
     def restore(self, file: Path, replace: bool, progress: Callable[[int], None]) -> Restored:
-        if not (self.folder.exists or self.folder.token_file.exists()):
+        if not (self.folder.exists or exists(self.folder.token_file)):
             self._refuse_other_files()
         with (
             file.open("rb") as backup,  # the folder's owner may be unable to open root's file
@@ -73,7 +73,7 @@ class ServiceTarget:
                 f'{self.folder.path} is a node\'s data directory, not a folder of "uring up"; '
                 "name it with --data-dir, and add --id 1 --advertise HOST:PORT"
             )
-        if not self.data.is_dir():
+        if not is_dir(self.data):
             check_target(self.folder.path, replace=True)
 
     @contextmanager

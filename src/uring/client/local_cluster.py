@@ -27,9 +27,10 @@ from uring.client.transport.destination import Destination
 from uring.client.transport.json_text import decode, encode
 from uring.client.transport.token_source import TokenSource
 from uring.utils.inputs.environment import getenv
-from uring.utils.inputs.files import exists, expand
+from uring.utils.inputs.files import expand
 from uring.utils.inputs.token_files import read_token
 from uring.utils.runtime.endpoints import DEFAULT_ENDPOINT, host_and_port
+from uring.utils.system.file_checks import exists
 
 # -- announcements ---------------------------------------------------------------------------------
 #
@@ -482,10 +483,16 @@ def places(directory: Path | None) -> list[Path]:
     """Return ``directory`` and its parents, except those that unrelated programs have in common."""
     if directory is None:
         return []
+    common = common_directories()
+    return [directory, *(each for each in directory.parents if each not in common)]
+
+
+def common_directories() -> set[Path]:
+    """Return the directories in which unrelated programs start, as under systemd and cron."""
     common = {Path("/")}
     with suppress(OSError):
         common.add(Path(os.path.realpath(os.path.expanduser("~"))))
-    return [directory, *(each for each in directory.parents if each not in common)]
+    return common
 
 
 # -- a client's search -----------------------------------------------------------------------------

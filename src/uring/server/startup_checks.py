@@ -27,6 +27,7 @@ from uring.raft_node.store.directory import (
     JOURNAL,
     LOCK,
     DataDirectory,
+    explained,
     has_format_1,
     open_directory,
 )
@@ -44,6 +45,7 @@ from uring.server.recovery.repair_commands import add_again, restore_command
 from uring.server.recovery.replaced_files import require_original
 from uring.server.run_as_owner import as_owner, reachable
 from uring.server.security import secure
+from uring.utils.system.file_checks import exists, is_dir
 
 _log = Logger(namespace="uring.store")
 
@@ -54,11 +56,13 @@ def open_data(settings: Settings) -> DataDirectory:
     Raises DirectoryError or ValueError if this node can't use the directory, for example because it
     is locked or needs a newer release.
     """
-    require_original(settings)
-    check_empty_start(settings)
     path = Path(settings.data_dir)
+    with explained(path):
+        require_original(settings)
+        check_empty_start(settings)
+        needs_conversion = has_format_1(path)
     size = settings.journal_mb << 20
-    if has_format_1(path):
+    if needs_conversion:
         from uring.raft_node.format1 import directories
 
         directories.convert(path, settings.node_id, size)
@@ -226,7 +230,7 @@ class _Checks:
             if problem := conversion_problem(path, self.settings.node_id):
                 self.problems.append(problem)
             admin_token.read(path)
-        elif (path / JOURNAL).exists() or (path / DATABASE).exists() or not existing.is_dir():
+        elif exists(path / JOURNAL) or exists(path / DATABASE) or not is_dir(existing):
             open_data(self.settings).close()
             admin_token.read(path)
         else:

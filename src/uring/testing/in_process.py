@@ -19,8 +19,8 @@ from twisted.internet.threads import blockingCallFromThread
 
 from uring.client.endpoint_override import redirected_to
 from uring.core.engine.interface import Engine
-from uring.core.keyspace.successor_revision import clock_revision
 from uring.server.embedded import EmbeddedNode
+from uring.server.recovery.empty_start import is_clock_set
 from uring.utils.reactor.second_reactor import SecondReactor
 
 _HOST = "127.0.0.1"
@@ -103,7 +103,7 @@ async def _start(options: tuple[str, ...], reactor: Any = None) -> TestingNode:
             "--journal-mb=16",
             "--disk-reserve-mb=0",
             # A test may have frozen the clock at a date that a real node would refuse.
-            *([] if clock_revision(time.time()) else ["--no-initial-from-clock"]),
+            *([] if is_clock_set() else ["--no-initial-from-clock"]),
             *options,
             reactor=reactor,
         )

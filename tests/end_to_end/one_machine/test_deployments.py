@@ -102,7 +102,8 @@ class ReleaseTests(UpTestCase):
         self.assertEqual(list(self.folder.iterdir()), [])
         shutil.rmtree(state)
         shutil.rmtree(self.top / "typo")
-        done = self.up("-d", state, "--", "true")
+        self.assertFails(self.up("-d", state, "--", "true"), 6, "a node has run there")
+        done = self.up("-d", state, "--allow-empty", "--", "true")
         self.assertFails(done, 0, "is no longer there")
         self.assertIn("typo, has been moved or lost", done.stderr)
 

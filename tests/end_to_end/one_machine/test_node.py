@@ -111,7 +111,7 @@ class NodeTests(UpTestCase):
         self.assertFails(self.complete(*UP, "--", "true"), 6, 'command without "uring up"')
         self.assertIn(f"the dashboard's token is in {token}", up.output)
         self.assertFails(self.complete(*UP, "-d", self.data), 6, "belongs to the single node")
-        other = self.complete(*UP, "-d", "other", f"--port={port}", "--", "true")
+        other = self.complete(*UP, "-d", "other", "--allow-empty", f"--port={port}", "--", "true")
         self.assertFails(other, 6, "choose another --port")
 
     def test_a_node_that_cannot_restart_keeps_its_port_and_then_stops_the_command(self):

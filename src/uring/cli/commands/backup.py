@@ -23,6 +23,7 @@ from uring.raft_node.backup.backup_file import MAGIC, BackupDamaged, Manifest
 from uring.raft_node.backup.directory import Draft
 from uring.raft_node.store.failures import DirectoryError
 from uring.server.recovery import restore as restoring
+from uring.utils.system.file_checks import exists, is_file
 
 MIB = 1024 * 1024
 RESERVE = 128 * MIB
@@ -104,9 +105,9 @@ def _existing(path: Path) -> Manifest | None:
 
     Raises UsageError if the file exists but is not a backup.
     """
-    if not path.exists():
+    if not exists(path):
         return None
-    if path.is_file():
+    if is_file(path):
         with path.open("rb") as file:
             head = file.read(len(MAGIC))
         if MAGIC.startswith(head):

@@ -22,6 +22,7 @@ from uring.cli.init.kubernetes import KubernetesFolder
 from uring.cli.parameter_types import Duration, Parsed, UserPath
 from uring.cli.progress import warn
 from uring.cli.settings_file import default_path
+from uring.utils.system.file_checks import exists
 
 
 @click.command()
@@ -238,7 +239,7 @@ def _refuse_to_overwrite(folder: ClusterFolder, is_new: bool, clients: Sequence[
             f"{folder.path} has the files of a cluster, and will not be overwritten; use --renew, "
             "--add, or another --dir"
         )
-    if taken := [each for each in map(folder.client, clients) if each.exists()]:
+    if taken := [each for each in map(folder.client, clients) if exists(each)]:
         raise ValueError(f"{taken[0]} exists, and will not be overwritten; use --renew")
 
 
@@ -266,7 +267,7 @@ def _add(
 def _distribute_certificates(folder: ClusterFolder, changes_settings: bool) -> None:
     if isinstance(folder, KubernetesFolder):
         folder.update_secrets()
-    if (folder.admin / "client.pem").exists():
+    if exists(folder.admin / "client.pem"):
         use = partial(installed_settings.use_certificate, admin=folder.admin)
         _change_settings(folder, changes_settings, use)
 

@@ -23,8 +23,8 @@ from uring.raft_node.backup.contents import (
 )
 from uring.raft_node.store.directory import has_data
 from uring.utils.inputs.escaping import one_line
-from uring.utils.inputs.files import exists
 from uring.utils.inputs.local_time import local_time
+from uring.utils.system.file_checks import exists, is_dir, is_file
 
 CLOCK_SECONDS = 5.0
 """How many seconds a backup's timestamp may be in the future before WRONG_CLOCK is shown."""
@@ -86,7 +86,7 @@ def restore(
         target = None if check else find_target(data_dir, node_id, advertise)
         keys = None
         # The preview reads the whole file.  Skip it for a pipe, which can be read only once.
-        if check or file.is_file() or file.is_dir():
+        if check or is_file(file) or is_dir(file):
             contents = _preview(settings, file)
             file = contents.path
             manifest = contents.manifest
@@ -157,7 +157,7 @@ def _choose(folder: Path) -> Contents:
 
 def _preview(settings: Settings, file: Path) -> Contents:
     """Verify a backup, show what it contains, and warn if it is probably the wrong one."""
-    if file.is_dir():
+    if is_dir(file):
         contents = _choose(file)
     else:
         with progress_bar("checking", file.stat().st_size, "bytes") as progress:

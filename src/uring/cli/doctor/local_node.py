@@ -48,7 +48,7 @@ from uring.server.security import secure
 from uring.server.start_command import twist_uring
 from uring.server.startup_checks import conversion_problem
 from uring.utils.inputs.addresses import SECURE
-from uring.utils.inputs.files import exists
+from uring.utils.system.file_checks import exists
 
 INODES_MIN = 100
 

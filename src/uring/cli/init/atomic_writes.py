@@ -5,7 +5,6 @@ On failure, the functions raise OSError, or ValueError with a message for the us
 
 from __future__ import annotations
 
-import os
 import shutil
 import stat
 from collections.abc import Iterator, Mapping
@@ -18,6 +17,7 @@ from tomlkit.exceptions import TOMLKitError
 
 from uring.utils.inputs.files import InputError, read_text
 from uring.utils.system.durable_files import replace_file, write_new_file
+from uring.utils.system.file_checks import exists, is_dir
 
 
 def keep_out_of_git(folder: Path, pattern: str = "*") -> None:
@@ -30,9 +30,9 @@ def keep_out_of_git(folder: Path, pattern: str = "*") -> None:
 @contextmanager
 def new_folder(path: Path, mode: int) -> Iterator[Path]:
     """Yield a temporary folder whose contents are moved to ``path`` only if the block succeeds."""
-    if os.path.lexists(path) and not (path.is_dir() and not any(path.iterdir())):
+    if exists(path, follow_symlinks=False) and not (is_dir(path) and not any(path.iterdir())):
         raise ValueError(f"{path} exists, and will not be overwritten")
-    is_new = not path.exists()
+    is_new = not exists(path)
     path.mkdir(0o700, parents=True, exist_ok=True)
     # Create the temporary folder inside ``path``, and move its files up afterwards.  ``path``
     # itself cannot be replaced by a rename, because it may be the working directory or a mount

@@ -42,6 +42,7 @@ from uring.core.auth.tokens import digest, new_id_and_secret
 from uring.raft_node.peers.certificate_names import host_names, node_name
 from uring.utils.inputs.files import InputError, read_pem
 from uring.utils.inputs.toml_file import FOLDER, TomlFile
+from uring.utils.system.file_checks import exists, is_dir
 
 _NODE_FOLDER = re.compile(r"node-([1-9][0-9]*)")
 _CLIENT_CA = {"client-ca": f"{FOLDER}/ca.pem"}
@@ -62,13 +63,13 @@ class ClusterFolder:
 
     @property
     def exists(self) -> bool:
-        return (self.path / "authority").is_dir()
+        return is_dir(self.path / "authority")
 
     def node(self, node_id: int) -> Path:
         return self.path / f"node-{node_id}"
 
     def node_ids(self) -> list[int]:
-        found = (_NODE_FOLDER.fullmatch(each.name) for each in self.path.iterdir() if each.is_dir())
+        found = (_NODE_FOLDER.fullmatch(each.name) for each in self.path.iterdir() if is_dir(each))
         return sorted(int(each[1]) for each in found if each)
 
     def configuration(self, node_id: int) -> Path:
@@ -193,7 +194,7 @@ class ClusterFolder:
     def require_certificates(self, lifetime: timedelta) -> None:
         """Configure the nodes to require client certificates, and issue one for the admin."""
         authority = self._authority()
-        if not (self.admin / "client.pem").exists():
+        if not exists(self.admin / "client.pem"):
             # Use a name with a space, which --client does not allow.  No client can then have the
             # same name, so a role granted to a client never applies to this certificate.
             write_files(self.admin, _client_files(authority, "uring admin", lifetime))

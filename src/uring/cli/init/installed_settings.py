@@ -5,13 +5,13 @@ On failure, the functions raise OSError, or ValueError with a message for the us
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 from uring.cli.init.atomic_writes import keep_out_of_git, rewrite_file, set_options, write_files
 from uring.utils.inputs.addresses import split_list
 from uring.utils.inputs.files import read_pem
 from uring.utils.inputs.toml_file import FOLDER, TomlFile
+from uring.utils.system.file_checks import exists
 
 _CERTIFICATE = {"cert": "client.pem", "key": "client.key"}
 
@@ -24,7 +24,7 @@ def install(admin: Path, file: Path) -> bool:
     files = {each.name: each.read_bytes() for each in admin.iterdir()}
     # Write the settings file last, after the files that it refers to.
     files[file.name] = files.pop("config.toml")
-    if any(os.path.lexists(file.parent / name) for name in files):
+    if any(exists(file.parent / name, follow_symlinks=False) for name in files):
         return False
     file.parent.mkdir(0o700, parents=True, exist_ok=True)
     # Have git ignore the secrets, because many people keep their configuration directory in git.
@@ -52,10 +52,10 @@ def use_certificate(file: Path, admin: Path) -> None:
     """Add the admin's certificate to the settings ``file``, unless the file has another one."""
     certificate, key = (file.parent / name for name in _CERTIFICATE.values())
     originals = {name: (admin / name).read_bytes() for name in _CERTIFICATE.values()}
-    if key.exists() and key.read_bytes() == originals[key.name]:
+    if exists(key) and key.read_bytes() == originals[key.name]:
         rewrite_file(certificate, originals[certificate.name])
     if "cert" in TomlFile(file).content:
         return
-    if not key.exists():
+    if not exists(key):
         write_files(file.parent, originals)
     set_options(file, {option: f"{FOLDER}/{name}" for option, name in _CERTIFICATE.items()})

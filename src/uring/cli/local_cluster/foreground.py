@@ -52,6 +52,7 @@ from uring.utils.inputs.files import read_text
 from uring.utils.runtime.endpoints import SECURE
 from uring.utils.runtime.tls_contexts import authorities
 from uring.utils.system.durable_files import replace_file
+from uring.utils.system.file_checks import exists
 
 FAILED = 1
 HOST = "127.0.0.1"
@@ -117,13 +118,13 @@ def _prepare_plain(data_dir: Path) -> list[str]:
 
     The nodes share a secret.  Otherwise, a local user could pose as one, and so bypass any tokens.
     """
-    if not data_dir.exists() or not any(data_dir.iterdir()):
+    if not exists(data_dir) or not any(data_dir.iterdir()):
         data_dir.mkdir(0o700, parents=True, exist_ok=True)
         keep_out_of_git(data_dir)
     if os.environ.get("URING_PEER_SECRET") or os.environ.get("URING_PEER_SECRET_FILE"):
         return []
     secret = data_dir.absolute() / "peer-secret"
-    if not secret.exists():
+    if not exists(secret):
         replace_file(secret, secrets.token_hex(32).encode())
     secret.chmod(0o600)
     # A file system without modes, such as a Windows drive under WSL, exposes the data anyway.
@@ -131,7 +132,7 @@ def _prepare_plain(data_dir: Path) -> list[str]:
 
 
 def _create_secure(folder: ClusterFolder, port: int) -> None:
-    if folder.path.exists() and any(folder.path.iterdir()):
+    if exists(folder.path) and any(folder.path.iterdir()):
         raise ValueError(
             f"{folder.path} is not empty and does not contain a secure cluster; choose another "
             "--data-dir"

@@ -13,7 +13,8 @@ from pathlib import Path
 from uring.client.local_cluster import is_backup_folder_on_record, record_backup_folder
 from uring.raft_node.backup.hung_disk import responsive
 from uring.utils.inputs.environment import getenv
-from uring.utils.inputs.files import exists, expand
+from uring.utils.inputs.files import expand
+from uring.utils.system.file_checks import exists
 
 MARK = ".uring-up"
 VARIABLE = "URING_BACKUP_DIR"

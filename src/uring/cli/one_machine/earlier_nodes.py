@@ -17,12 +17,13 @@ from uring.client.local_cluster import (
     cluster_in,
     current_directory,
     folders_of,
+    has_node,
     is_unreadable,
     places,
     record_service,
     recorded_data,
 )
-from uring.utils.inputs.files import exists
+from uring.utils.system.file_checks import exists
 
 LISTED_MAX = 5
 
@@ -66,8 +67,16 @@ def record_start(folder: NodeFolder, spelled: Path) -> None:
     """Let programs and later releases find this node.  Raises OSError."""
     # A spelling is recorded with the data's name, so that it is never taken for a directory.
     spellings = (NodeFolder(each).data for each in _linked_spellings(spelled))
-    for each in (*_all_directories(), *spellings):
+    # The folder's own record outlasts those of a directory, which its other services tidy up.
+    for each in (*_all_directories(), *spellings, folder.data):
         record_service(each, folder.data)
+
+
+def has_vanished(folder: NodeFolder) -> bool:
+    """Return whether a node has run under the folder's name, and is gone.  Raises OSError."""
+    # The name may have led through a link, which is missing too.
+    recorded = {*recorded_data(folder.data), *{folder.data}.intersection(recorded_data())}
+    return any(not has_node(each.parent) for each in recorded)
 
 
 def other_nodes(folder: NodeFolder, directories: Iterable[Path]) -> list[Path]:

@@ -1,14 +1,17 @@
 """The check that keeps a service from creating an empty cluster while its data is elsewhere.
 
-It refuses for any of these *objections*: a folder with a token but no data, a link that leads
-nowhere, the default folder if a service of this directory has used another one, a path that has led
-through a link to a node which is running or has keys, jobs or rings, and a backup folder that has
-backups, is unreadable, does not respond, or was in use and is gone.
+It refuses for any of these *objections*:
+
+- The folder has a token but no data, is a link that leads nowhere, or is on record and has
+  vanished.  Only the default folder may be deleted to reset a service.
+- A service of this directory has used another folder.  If the user has named the new one, the other
+  node must be *needed*, which means that it is running, or has keys, jobs or rings.
+- The folder's path has led through a link to a node that is needed.
+- The backup folder has backups, is unreadable, does not respond, or was in use and is gone.
 """
 
 from __future__ import annotations
 
-import os
 import shlex
 import time
 from collections.abc import Iterator, Sequence
@@ -21,6 +24,7 @@ from uring.cli.one_machine import backup_folder
 from uring.cli.one_machine.earlier_nodes import (
     LISTED_MAX,
     behind_spelling,
+    has_vanished,
     is_needed,
     other_nodes,
     start_directories,
@@ -32,9 +36,11 @@ from uring.client.local_cluster import (
     SERVICE_FOLDER,
     assignment,
     cluster_in,
+    common_directories,
     has_lost_data,
 )
 from uring.raft_node.backup import hung_disk
+from uring.utils.system.file_checks import exists
 
 ALLOW_EMPTY = "--allow-empty"
 
@@ -86,10 +92,10 @@ class EmptyStart:
     def _to_folder(self) -> Iterator[Objection]:
         path = self.folder.path
         spelled = (self.spelled or Path(SERVICE_FOLDER)).absolute()
-        if spelled.is_symlink() and not os.path.exists(spelled):
+        if spelled.is_symlink() and not exists(spelled):
             fact = f"{spelled} leads to {path}, which does not exist"
             yield Objection(fact, [("to keep the data, mount its disk", "")])
-        if self.folder.exists and has_lost_data(path):
+        elif self.folder.exists and has_lost_data(path):
             # The data may have moved to another node, and an empty one would grant its locks again.
             moved = (
                 'if it has moved to a separate node, run the command without "uring up" and '
@@ -98,18 +104,28 @@ class EmptyStart:
             ways = [(moved, "" if backup_folder.configured() else self.folder.restore_command())]
             fact = f"{self.folder.data} is missing, although a node has run here"
             yield Objection(fact, ways)
+        elif self.spelled is not None and has_vanished(self.folder):
+            ways = [("to keep the data, mount its disk, or put it back", "")]
+            if not backup_folder.configured():
+                ways.append(("if it is lost, restore a backup", self.folder.restore_command()))
+            yield Objection(f"{path} has no data, although a node has run there", ways)
 
     def _to_earlier_nodes(self) -> Iterator[Objection]:
-        known = []
+        directories = start_directories()
+        earlier = behind_spelling(self.folder, self.spelled or Path(SERVICE_FOLDER))
         if self.spelled is None:
-            directory, *links = start_directories()
-            if others := other_nodes(self.folder, [directory]):
-                fact = f"a service of this directory has its data in {others[0]}"
-                yield Objection(fact, self._ways_to(others))
-                return
-            known = other_nodes(self.folder, links)
-        spelled = self.spelled or Path(SERVICE_FOLDER)
-        candidates = dict.fromkeys([*known, *behind_spelling(self.folder, spelled)])
+            others = other_nodes(self.folder, directories[:1])
+            earlier = [*other_nodes(self.folder, directories[1:]), *earlier]
+        else:
+            is_common = not common_directories().isdisjoint(directories)
+            found = [] if is_common else other_nodes(self.folder, directories)
+            # An earlier release's node is the likelier one, and has its own advice.
+            others = [] if any(map(is_needed, earlier)) else list(filter(is_needed, found))
+        if others:
+            fact = f"a service of this directory has its data in {others[0]}"
+            yield Objection(fact, self._ways_to(others))
+            return
+        candidates = dict.fromkeys(earlier)
         if other := next(filter(is_needed, candidates), None):
             move = (
                 "before that release is removed, stop the service, move its node's folder to a "

@@ -14,7 +14,7 @@ from attrs import frozen
 from uring.cli.init.atomic_writes import keep_out_of_git, rewrite_file
 from uring.cli.one_machine import backup_folder
 from uring.client.local_cluster import NODE_DATA, TOKEN, UNFINISHED_DATA, assignment
-from uring.utils.inputs.files import exists
+from uring.utils.system.file_checks import exists
 from uring.utils.system.file_locks import try_lock
 from uring.utils.system.volumes import VOLUME_ENTRIES
 
@@ -112,8 +112,9 @@ class NodeFolder:
             )
         if names == {NODE_DATA} and set(os.listdir(self.data)) <= VOLUME_ENTRIES:
             raise ValueError(
-                f"{self.data} is empty; mount its disk.  To start empty, remove that folder.  If "
-                f"its data is lost, restore it with: {self.restore_command()}"
+                f"{self.data} is empty; mount its disk.  To start empty, remove that folder, and "
+                f"pass --allow-empty.  If its data is lost, restore it with: "
+                f"{self.restore_command()}"
             )
         if names and not self.exists:
             raise ValueError(

@@ -43,8 +43,8 @@ from uring.server.recovery.data_replacement import require_no_restore
 from uring.server.recovery.moved_member import AddressChanged
 from uring.server.recovery.replaced_files import mark, require_original
 from uring.server.watchdog import exit_after
-from uring.utils.inputs.files import exists
 from uring.utils.inputs.token_files import read_token
+from uring.utils.system.file_checks import exists
 
 _POLL_SECONDS = 0.01
 _STORE_SECONDS = 5.0

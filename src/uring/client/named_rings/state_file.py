@@ -14,6 +14,7 @@ from contextlib import suppress
 from weakref import WeakSet
 
 from uring.utils.system.durable_files import create_directory, sync
+from uring.utils.system.file_checks import exists
 
 NAME = "ring.json"
 _READ_BYTES = 1 << 20
@@ -101,7 +102,7 @@ class StateFile:
         # Until this sync, a power cut could make the previous file current again.
         sync(self._directory)
         with suppress(FileNotFoundError):
-            if os.path.exists(self._spare):
+            if exists(self._spare):
                 os.unlink(self._previous)
             else:
                 os.replace(self._previous, self._spare)

@@ -16,6 +16,7 @@ from uring.raft_node.backup.replacement import has_replaced
 from uring.raft_node.members.succession import has_record
 from uring.raft_node.store.records import DATA
 from uring.raft_node.store.snapshots import SnapshotRejected, split_chunk
+from uring.utils.system.file_checks import is_file
 
 OPENED_MAX = 3
 """How many of a cluster's periodic backups a survey tries to read.  There can be thousands."""
@@ -177,7 +178,7 @@ def successors(found: dict[str, Series], cluster: str) -> list[tuple[Manifest, S
 
 
 def _may_be_backup(path: Path) -> bool:
-    return not path.name.startswith(".") and path.is_file()
+    return not path.name.startswith(".") and is_file(path)
 
 
 def _manifests(
@@ -189,5 +190,6 @@ def _manifests(
             if _may_be_backup(path):
                 yield path, read_manifest(path)
         except (BackupDamaged, OSError) as problem:
-            if path.suffix == ".backup":
+            # A manual backup can have any name, so a file that cannot be read may be one.
+            if path.suffix == ".backup" or isinstance(problem, OSError):
                 skipped(path, problem)

@@ -24,6 +24,7 @@ from uring.raft_node.backup.backup_file import BackupDamaged, BackupReader, Mani
 from uring.raft_node.backup.names import Kept, format_name, name_prefix, parse_name
 from uring.raft_node.backup.note import BackupNote
 from uring.utils.system.durable_files import sync, sync_directory
+from uring.utils.system.file_checks import exists
 
 _REMEDIES = {
     errno.EROFS: "mount it for writing",
@@ -178,12 +179,12 @@ class Archive:
         while True:
             name = format_name(self.cluster, self.node, taken, manifest.index)
             taken -= 1
-            if os.path.lexists(self.path / name):
+            if exists(self.path / name, follow_symlinks=False):
                 continue
             if self.note is None:
                 return name
             self.note.add(name)
-            if not os.path.lexists(self.path / name):
+            if not exists(self.path / name, follow_symlinks=False):
                 return name
             self.note.withdraw(name)
 
@@ -235,7 +236,7 @@ class Draft:
     def keep_as(self, path: Path) -> None:
         """Rename the draft to ``path``.  If that file already exists, keep its permissions."""
         self.file.close()
-        if path.exists():
+        if exists(path):
             shutil.copymode(path, self.path)
         self.path.rename(path)
         sync_directory(path.parent)

@@ -22,6 +22,7 @@ from uring.raft_node.store.journal import JOURNAL_BYTES
 from uring.raft_node.store.records import Covered
 from uring.raft_node.store.snapshots import DATABASE
 from uring.utils.system.durable_files import sync_directory
+from uring.utils.system.file_checks import exists
 
 _LENGTHS = struct.Struct(">II")
 PARTIAL = ".partial"
@@ -44,7 +45,7 @@ def unpack(
     covered = Covered(backup.manifest.index, backup.manifest.term)
     # Build the data in a temporary directory.  If ``data_dir`` exists, put the temporary directory
     # inside it, because ``data_dir`` may be a mount point, which a rename cannot replace.
-    is_new = not data_dir.exists()
+    is_new = not exists(data_dir)
     partial = data_dir.with_name(f".{data_dir.name}{PARTIAL}") if is_new else data_dir / PARTIAL
     with explained(data_dir):
         data_dir.parent.mkdir(parents=True, exist_ok=True)

@@ -38,6 +38,7 @@ from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.records import Covered
 from uring.raft_node.store.snapshots import DATABASE
 from uring.utils.system.durable_files import sync, sync_directory
+from uring.utils.system.file_checks import exists, is_dir
 
 ORIGINAL = "format-1"
 """The subdirectory that keeps the format 1 files after the conversion.  The old release can use it
@@ -137,7 +138,7 @@ def _locked(path: Path) -> Iterator[None]:
 
 
 def _is_decided(path: Path) -> bool:
-    return not (path / LOG).is_dir() and (path / ORIGINAL / LOG).is_dir()
+    return not is_dir(path / LOG) and is_dir(path / ORIGINAL / LOG)
 
 
 @contextmanager
@@ -147,15 +148,15 @@ def _opened(path: Path, node_id: int) -> Iterator[OldDirectory]:
     On exit, ``converting/`` is removed, unless the conversion has passed its commit point (the move
     of ``log/`` into ``format-1/``).
     """
-    if (path / JOURNAL).exists() or (path / DATABASE).exists():
+    if exists(path / JOURNAL) or exists(path / DATABASE):
         raise DirectoryError(
             f"{path}: has the files of format 1 ({LOG}, {STATE}) and of the current format "
             f"({JOURNAL}, {DATABASE}); move those that you do not want to another directory"
         )
-    if (path / ORIGINAL).exists() and any((path / ORIGINAL).iterdir()):
+    if exists(path / ORIGINAL) and any((path / ORIGINAL).iterdir()):
         raise DirectoryError(f"{path}: cannot be converted; move {ORIGINAL} to another directory")
     work = path / CONVERTING
-    if work.exists():
+    if exists(work):
         shutil.rmtree(work)
     work.mkdir()
     try:
@@ -239,14 +240,14 @@ def _complete(path: Path) -> None:
         _move(path / _NEW / name, path)
     for name in ("history", STATE_NEW, STATE_OLD, STATE):
         _move(path / name, path / ORIGINAL)
-    if (path / CONVERTING).exists():
+    if exists(path / CONVERTING):
         shutil.rmtree(path / CONVERTING)
     sync_directory(path)
 
 
 def _move(source: Path, directory: Path) -> None:
     """Move ``source`` into ``directory`` durably, if it exists."""
-    if source.exists():
+    if exists(source):
         source.rename(directory / source.name)
         sync_directory(directory)
         sync_directory(source.parent)

@@ -30,6 +30,7 @@ from uring.raft_node.store.identity import Identity
 from uring.raft_node.store.leveldb import LevelDB, Readable, open_cursor, read, walk
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.manifest import find_torn_record
+from uring.utils.system.file_checks import exists, is_file
 
 LOG = "log"
 STATE = "state"
@@ -139,23 +140,23 @@ def _find_state(path: Path, copies: Path) -> Path:
     It is normally ``state/``, but can be ``state.new/`` or ``state.old/`` if the node crashed while
     installing a snapshot.
     """
-    if (path / STATE).exists():
+    if exists(path / STATE):
         return path / STATE
-    if (path / STATE_NEW).exists():
+    if exists(path / STATE_NEW):
         with (
             suppress(plyvel.CorruptionError, StoreDamaged),
             _open_copy(path / STATE_NEW, copies) as db,
         ):
             if read(db, _INSTALLED) is not None:
                 return path / STATE_NEW
-    return path / (STATE_OLD if (path / STATE_OLD).exists() else STATE)
+    return path / (STATE_OLD if exists(path / STATE_OLD) else STATE)
 
 
 def _open_copy(database: Path, copies: Path) -> closing[LevelDB]:
-    if not (database / "CURRENT").is_file():
+    if not is_file(database / "CURRENT"):
         raise StoreDamaged(f"the database {database.name} is missing")
     copy = copies / database.name
-    if not copy.exists():
+    if not exists(copy):
         _copy_database(database, copy)
     # Check the write-ahead logs for corruption first.  LevelDB mistakes a corrupt length field for
     # the end of the file, and would silently drop acknowledged entries.
@@ -172,7 +173,7 @@ def _copy_database(database: Path, copy: Path) -> None:
     it may be unfinished, and LevelDB would then overwrite the original through the link.
     """
     copy.mkdir()
-    files = [file for file in database.iterdir() if file.is_file()]
+    files = [file for file in database.iterdir() if is_file(file)]
     numbers = {file: int(file.stem) for file in files if file.stem.isdecimal()}
     first_log = min((n for file, n in numbers.items() if file.suffix == ".log"), default=0)
     for file in files:

@@ -5,9 +5,8 @@ from __future__ import annotations
 import errno
 import os
 import shutil
-import stat
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import BinaryIO
 
@@ -59,6 +58,7 @@ from uring.raft_node.store.snapshots import (
 from uring.raft_node.store.state import StateStore
 from uring.raft_node.store.value_log import open_values
 from uring.utils.system.durable_files import sync_directory
+from uring.utils.system.file_checks import exists, is_file
 from uring.utils.system.file_locks import try_lock
 
 LOCK = "LOCK"
@@ -126,16 +126,13 @@ def has_format_1(path: Path) -> bool:
     """Return whether the directory is in format 1, or only partly converted from it."""
     # Format 1 has a LevelDB database in "log".  Check for its CURRENT file rather than for the
     # directory, because a user may have an unrelated directory named "log".
-    return any(os.path.exists(path / name) for name in ("log/CURRENT", "state", CONVERTING))
+    has_log = os.path.exists(path / "log/CURRENT")
+    return has_log or exists(path / "state") or exists(path / CONVERTING)
 
 
 def has_data(path: Path) -> bool:
     """Return whether ``path`` is a node's data directory, in any format.  Raises OSError."""
-    # Since Python 3.14, Path.is_file() would take "Permission denied" for a missing file.
-    with suppress(FileNotFoundError, NotADirectoryError):
-        if stat.S_ISREG((path / JOURNAL).stat().st_mode):
-            return True
-    return has_format_1(path)
+    return is_file(path / JOURNAL) or has_format_1(path)
 
 
 def open_directory(
@@ -169,7 +166,7 @@ def _open(
 ) -> DataDirectory:
     if has_format_1(directory):
         raise DirectoryError(f"{directory}: has format 1; start the node, which converts it")
-    if not (directory / JOURNAL).exists():
+    if not exists(directory / JOURNAL):
         _create(directory, node_id, journal_bytes)
     repair(directory)
     db = open_database(directory / DATABASE)
@@ -203,9 +200,9 @@ def _create(directory: Path, node_id: int, journal_bytes: int) -> None:
     The journal is renamed first, so a crash during creation never leaves a database without a
     journal.  A database without a journal therefore means that the directory is damaged.
     """
-    if (directory / DATABASE).exists():
+    if exists(directory / DATABASE):
         raise StoreDamaged(f"{JOURNAL} is missing")
-    if (directory / DATABASE_NEW).exists():
+    if exists(directory / DATABASE_NEW):
         shutil.rmtree(directory / DATABASE_NEW)
     make_private(directory, LOCK, JOURNAL_NEW)
     identity = Identity(b"", node_id, os.urandom(ID_BYTES), 0)
@@ -256,7 +253,7 @@ def _check_applied(log: LogStore, state: StateStore) -> None:
 
 def lock_directory(directory: Path) -> BinaryIO:
     """Create the directory if necessary and lock it.  Closing the returned file unlocks it."""
-    missing = [path for path in (directory, *directory.parents) if not path.exists()]
+    missing = [path for path in (directory, *directory.parents) if not exists(path)]
     directory.mkdir(DIRECTORY_MODE, parents=True, exist_ok=True)
     for path in missing:
         sync_directory(path.parent)

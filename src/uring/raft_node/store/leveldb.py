@@ -14,6 +14,7 @@ from uring.raft_node.store.file_permissions import DIRECTORY_MODE
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.manifest import find_torn_record
 from uring.utils.system.durable_files import sync_directory
+from uring.utils.system.file_checks import exists
 
 MIB = 1 << 20
 WRITE_BUFFER = 128 * MIB
@@ -119,7 +120,7 @@ def open_database(path: Path, *, create: bool = False) -> LevelDB:
         log.unlink()
     current = path / "CURRENT"
     for manifest in path.glob("MANIFEST-*"):
-        if current.exists() and current.read_bytes() == manifest.name.encode() + b"\n":
+        if exists(current) and current.read_bytes() == manifest.name.encode() + b"\n":
             torn = find_torn_record(manifest)
             if torn is not None:
                 os.truncate(manifest, torn)

@@ -45,6 +45,7 @@ from uring.raft_node.store.records import (
 from uring.raft_node.store.value_log import resolve
 from uring.raft_node.store.view import StateView
 from uring.utils.system.durable_files import sync_directory
+from uring.utils.system.file_checks import exists
 
 DATABASE = "db"
 DATABASE_NEW = "db.new"
@@ -276,7 +277,7 @@ class SnapshotWriter:
         """Return the new database, creating it on the first call."""
         if self._db is None:
             path = self._directory / DATABASE_NEW
-            if path.exists():
+            if exists(path):
                 shutil.rmtree(path)
             self._db = open_database(path, create=True)
         return self._db
@@ -319,7 +320,7 @@ def complete(
 def swap_in(directory: Path) -> None:
     """Rename ``db`` to ``db.old``, and the completed ``db.new`` to ``db``."""
     old = directory / DATABASE_OLD
-    if old.exists():
+    if exists(old):
         shutil.rmtree(old)
     (directory / DATABASE).rename(old)
     (directory / DATABASE_NEW).rename(directory / DATABASE)
@@ -336,13 +337,13 @@ def repair(directory: Path) -> None:
     # now.  Otherwise a power cut could undo the renames after this process has written log entries
     # that depend on them.
     sync_directory(directory)
-    if state.exists():
+    if exists(state):
         # Remove the leftover db.new now: opening the database may need the disk space.
         shutil.rmtree(new, ignore_errors=True)
         return
-    if new.exists() and _is_complete(new):
+    if exists(new) and _is_complete(new):
         new.rename(state)
-    elif old.exists():
+    elif exists(old):
         old.rename(state)
     else:
         raise StoreDamaged("the directory db is missing")

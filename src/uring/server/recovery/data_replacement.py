@@ -23,6 +23,7 @@ from uring.raft_node.store.file_permissions import DIRECTORY_MODE, make_private
 from uring.raft_node.store.snapshots import DATABASE, DATABASE_NEW, DATABASE_OLD
 from uring.server.recovery import admin_token
 from uring.utils.system.durable_files import sync_directory
+from uring.utils.system.file_checks import exists, is_dir
 
 STAGING = "restoring"
 REPLACED = "replaced-"
@@ -52,7 +53,7 @@ def backup_dir_on_record(path: Path) -> str | None:
 
 def require_no_restore(path: Path) -> None:
     """Raise DirectoryError if a restore has begun in ``path``, which has no cluster's data."""
-    if os.path.exists(path / STAGING):
+    if exists(path / STAGING):
         raise DirectoryError(
             f"{path}: a restore has not finished here, and the node would start empty; any earlier "
             'data is still inside, so delete nothing, and run the same "uring restore" again with '
@@ -68,7 +69,7 @@ def replace_data(path: Path, build: Callable[[Path], None]) -> str | None:
     """
     staging = path / STAGING
     new = staging / "new"
-    created = [each for each in (staging, path / LOCK, path) if not each.exists()]
+    created = [each for each in (staging, path / LOCK, path) if not exists(each)]
     with lock_directory(path):
         try:
             make_private(path, LOCK)
@@ -81,7 +82,7 @@ def replace_data(path: Path, build: Callable[[Path], None]) -> str | None:
             shutil.rmtree(new, ignore_errors=True)
             with suppress(OSError):
                 for each in created:
-                    (each.rmdir if each.is_dir() else each.unlink)()
+                    (each.rmdir if is_dir(each) else each.unlink)()
             raise
         replaced = _set_aside(path)
         _move(node_files(new)[::-1], new, path)
@@ -96,7 +97,7 @@ def _set_aside(path: Path) -> str | None:
     names = node_files(path)
     if set(names) & set(node_files(partial)):  # somebody has copied data back since that crash
         _name_by_time(partial)
-    if not (names or partial.exists()):
+    if not (names or exists(partial)):
         return None
     partial.mkdir(DIRECTORY_MODE, exist_ok=True)
     sync_directory(path)
@@ -107,14 +108,14 @@ def _set_aside(path: Path) -> str | None:
 def _name_by_time(directory: Path) -> str:
     stem = REPLACED + time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     names = (f"{stem}-{number}" if number else stem for number in count())
-    name = next(each for each in names if not directory.with_name(each).exists())
+    name = next(each for each in names if not exists(directory.with_name(each)))
     directory.rename(directory.with_name(name))
     sync_directory(directory.parent)
     return name
 
 
 def node_files(path: Path) -> list[str]:
-    return [name for name in _NODE_FILES if os.path.lexists(path / name)]
+    return [name for name in _NODE_FILES if exists(path / name, follow_symlinks=False)]
 
 
 def _move(names: list[str], source: Path, target: Path) -> None:

@@ -13,26 +13,28 @@ from pathlib import Path
 from uring.core.keyspace.successor_revision import clock_revision
 from uring.raft_node.backup import hung_disk
 from uring.raft_node.backup.contents import list_backups
-from uring.raft_node.store.directory import JOURNAL, explained, has_format_1
+from uring.raft_node.store.directory import JOURNAL, has_format_1
 from uring.raft_node.store.failures import DirectoryError
 from uring.server.options import Settings
 from uring.server.recovery.data_replacement import require_no_restore
 from uring.server.recovery.repair_commands import restore_command
-from uring.utils.inputs.files import exists
+from uring.utils.system.file_checks import exists
 
 _REFUSAL = "node {} has no data, and will not create an empty cluster, because"
 
 
 def check_empty_start(settings: Settings) -> None:
-    """Raise DirectoryError if the node has no data directory yet, and must not create one."""
+    """Raise DirectoryError if the node has no data directory yet, and must not create one.
+
+    Can also raise OSError.
+    """
     path = Path(settings.data_dir)
-    with explained(path):
-        if exists(path / JOURNAL):
-            return
+    if exists(path / JOURNAL):
+        return
     require_no_restore(path)
     if has_format_1(path):
         return
-    if os.path.exists(path / "node" / JOURNAL):
+    if exists(path / "node" / JOURNAL):
         raise DirectoryError(
             f'{path}: the node would start empty, because the data is in a subdirectory, as "uring '
             f'up" keeps it; start with --data-dir {shlex.quote(str(path / "node"))}'
@@ -51,6 +53,10 @@ def look_for_objection(settings: Settings) -> Callable[[], str]:
     """
     answer = hung_disk.begin(partial(_find_objection, settings))
     return lambda: answer.result() if answer.done() else _hang_objection(settings)
+
+
+def is_clock_set() -> bool:
+    return clock_revision(time.time()) > 0
 
 
 def _wait_for_objection(settings: Settings) -> str:
@@ -74,7 +80,7 @@ def _hang_objection(settings: Settings) -> str:
 
 def _find_objection(settings: Settings) -> str:
     refusal = _REFUSAL.format(settings.node_id)
-    if settings.initial_from_clock and not clock_revision(time.time()):
+    if settings.initial_from_clock and not is_clock_set():
         return f"{refusal} its clock is years behind, which would give low fencing tokens; set it"
     if not settings.initial_check_backups or settings.backup_dir is None:
         return ""

@@ -28,6 +28,7 @@ from uring.raft_node.store.failures import DirectoryError
 from uring.raft_node.store.identity import ID_BYTES
 from uring.server.recovery.restored_owners import replace_owners
 from uring.utils.system.durable_files import sync_directory
+from uring.utils.system.file_checks import exists
 
 UNFINISHED = bytes(ID_BYTES)
 """The placeholder cluster ID between :func:`begin` and :func:`finish`.  No real cluster has it."""
@@ -56,7 +57,7 @@ def create(path: Path, node_id: int, address: str, journal_bytes: int) -> None:
     """
     partial = path.with_name(f"{path.name}.new")
     with explained(path):
-        if partial.exists():
+        if exists(partial):
             shutil.rmtree(partial)
         with closing(open_directory(partial, node_id, journal_bytes=journal_bytes)) as directory:
             found_cluster(directory, address, UNFINISHED)

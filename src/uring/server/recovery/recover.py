@@ -29,8 +29,8 @@ from uring.raft_node.store.transaction import StateTransaction
 from uring.server.recovery import new_cluster
 from uring.server.recovery.data_replacement import MARKER
 from uring.server.run_as_owner import as_owner
-from uring.utils.inputs.files import exists
 from uring.utils.system.durable_files import sync_directory
+from uring.utils.system.file_checks import exists
 
 CONNECT_SECONDS = 1.0
 

@@ -27,6 +27,7 @@ from uring.server.recovery.repair_commands import (
     restore_command,
 )
 from uring.utils.system.durable_files import sync_directory, write_new_file
+from uring.utils.system.file_checks import exists
 
 CHECK_SECONDS = 1.0
 _ONLY_MEMBER = b"The files of a cluster's only member were replaced while it was running.\n"
@@ -98,7 +99,7 @@ def mark(path: Path, backup_dir: str | Path | None, is_alone: bool) -> None:
 def require_original(settings: Settings) -> None:
     """Raise DirectoryOutdated if the data directory has taken the place of a running node's."""
     path = Path(settings.data_dir).absolute()
-    if not os.path.exists(path / MARKER):
+    if not exists(path / MARKER):
         return
     raise DirectoryOutdated(
         f"{path}: the node's files were replaced or deleted while it was running, so writes that "

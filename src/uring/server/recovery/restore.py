@@ -26,6 +26,7 @@ from uring.raft_node.store.snapshots import DATABASE, SnapshotRejected, Snapshot
 from uring.server.recovery import admin_token, new_cluster
 from uring.server.recovery.data_replacement import MARKER, REPLACED, STAGING, replace_data
 from uring.server.run_as_owner import as_owner
+from uring.utils.system.file_checks import exists
 from uring.utils.system.volumes import VOLUME_ENTRIES
 
 _NO_DATA = frozenset((*VOLUME_ENTRIES, PARTIAL, STAGING, LOCK, MARKER))
@@ -79,7 +80,7 @@ def restore_file(
 
         # When root restores into an existing volume, act as the volume's owner so that the node can
         # write to the new files.
-        with as_owner(data_dir) if data_dir.exists() else nullcontext(data_dir) as place:
+        with as_owner(data_dir) if exists(data_dir) else nullcontext(data_dir) as place:
             replaced = _lineage_of_backup(backup.manifest) | _lineage_of_data(place, node_id)
             try:
                 return Restored(backup.manifest, replace_data(place, partial(build, replaced)))
@@ -92,12 +93,12 @@ def restore_file(
 
 def check_target(data_dir: Path, replace: bool) -> None:
     """Raise ValueError unless ``data_dir`` is empty, or has a node's data that may be replaced."""
-    names = set(os.listdir(data_dir)) if data_dir.exists() else set()
+    names = set(os.listdir(data_dir)) if exists(data_dir) else set()
     found = sorted(name for name in names - _NO_DATA if not name.startswith(REPLACED))
     if not found:
         return
     problem = f"{data_dir} is not empty (it has {found[0]})"
-    if not ({JOURNAL, STAGING, LOCK} & names or (data_dir / DATABASE / "CURRENT").exists()):
+    if not ({JOURNAL, STAGING, LOCK} & names or exists(data_dir / DATABASE / "CURRENT")):
         raise ValueError(
             f"{problem}, and is not a node's data directory; a backup is restored into a new "
             "directory, or into an empty one such as a new volume"
@@ -130,7 +131,7 @@ def _lineage_of_backup(manifest: Manifest) -> Succession:
 
 def _lineage_of_data(path: Path, node_id: int) -> Succession:
     """Return the clusters that ``--replace`` sets aside, as far as their data is readable."""
-    if (path / JOURNAL).exists():
+    if exists(path / JOURNAL):
         with suppress(DirectoryError, StoreFailed), closing(open_directory(path, node_id)) as old:
             return new_cluster.lineage(old)
     return Succession()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from uring.utils.reactor.twistd_hooks import AppendingLogFile
+from uring.utils.system.file_checks import exists
 
 
 class NodeLog(AppendingLogFile):
@@ -14,7 +15,7 @@ class NodeLog(AppendingLogFile):
     @classmethod
     def at(cls, path: str) -> NodeLog:
         """Raises OSError."""
-        is_new = not os.path.lexists(path)
+        is_new = not exists(path, follow_symlinks=False)
         log: NodeLog = cls.fromFullPath(path)
         log.is_new = is_new
         return log

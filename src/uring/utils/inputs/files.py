@@ -46,18 +46,6 @@ class UnreadableError(InputError):
     """The operating system cannot open or read a file."""
 
 
-def exists(path: PathName) -> bool:
-    """Return whether ``path`` exists.  Raises OSError if that cannot be found out.
-
-    ``os.path.exists`` would take "Permission denied" for a missing file.
-    """
-    try:
-        os.stat(path)
-    except FileNotFoundError, NotADirectoryError:
-        return False
-    return True
-
-
 def expand(path: PathName) -> str:
     """Expand a leading ``~`` in ``path`` to the home directory.
 

@@ -18,6 +18,7 @@ from uring.client.ring_files.folders.root import (
     is_sequence_name,
 )
 from uring.utils.system.durable_files import create_directory, sync_directory
+from uring.utils.system.file_checks import exists, is_dir, is_file
 from uring.utils.system.file_locks import try_lock
 
 _IGNORED = {RECORD_NAME, RESTORED_NAME, RESTORING_NAME, MARKER_NAME, "lost+found"}
@@ -35,22 +36,24 @@ def filling(target: Path) -> Iterator[str]:
     A new target appears by one rename.  An existing one may be a mount point, so the files wait
     inside it, and a worker refuses it until they have all moved.
     """
-    exists = os.path.lexists(target)
-    if exists:
+    is_present = exists(target, follow_symlinks=False)
+    if is_present:
         _check_empty(target)
     staged = (
-        target / RESTORING_NAME if exists else target.with_name(f".{target.name}{RESTORING_NAME}")
+        target / RESTORING_NAME
+        if is_present
+        else target.with_name(f".{target.name}{RESTORING_NAME}")
     )
     with _creating_parents(target), _locked(staged):
         try:
             for leftover in staged.iterdir():
-                if leftover.is_file():
+                if is_file(leftover):
                     leftover.unlink()
                 else:
                     remove_folder(str(leftover))
             yield str(staged)
             sync_directory(str(staged))
-            if exists:
+            if is_present:
                 _check_empty(target)
                 forget_sequences(str(target))
             else:
@@ -58,14 +61,14 @@ def filling(target: Path) -> Iterator[str]:
         except BaseException:
             remove_folder(str(staged))
             raise
-        if exists:
+        if is_present:
             (target / MARKER_NAME).unlink(missing_ok=True)
             _move_content(staged, target)
         sync_directory(str(staged.parent))
 
 
 def _check_empty(target: Path) -> None:
-    if not (target.is_dir() and all(map(_is_ignored, os.listdir(target)))):
+    if not (is_dir(target) and all(map(_is_ignored, os.listdir(target)))):
         raise BadTarget(
             f"{shown(str(target))} is not an empty folder; move it aside, or name a new one"
         )
@@ -84,7 +87,7 @@ def _move_content(staged: Path, target: Path) -> None:
 
 @contextmanager
 def _creating_parents(target: Path) -> Iterator[None]:
-    missing = [each for each in target.parents if not each.exists()]
+    missing = [each for each in target.parents if not exists(each)]
     try:
         # If root restores, the worker's user must be able to reach the target after a chown.
         create_directory(str(target.parent), 0o711)

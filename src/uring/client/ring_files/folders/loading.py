@@ -43,6 +43,7 @@ from uring.client.ring_files.folders.pieces import (
 from uring.client.ring_files.folders.root import Root
 from uring.client.ring_files.folders.space import NoSpace, Reservation
 from uring.utils.system.durable_files import sync, sync_directory
+from uring.utils.system.file_checks import exists, is_dir, is_file
 
 
 class Loader:
@@ -183,7 +184,7 @@ class Staging:
         for check in page.checks:
             if not stat.S_ISDIR(check.mode):
                 verify_file(self._path_of(check.path), check)
-        if page.number != (self._pages.stat().st_size if self._pages.exists() else 0):
+        if page.number != (self._pages.stat().st_size if exists(self._pages) else 0):
             raise ValueError(INCOMPLETE)
         _append_modes(self._manifest, page.checks)
         with self._pages.open("ab") as pages:
@@ -241,7 +242,7 @@ def _append_modes(path: str, entries: Iterable[Part | Check]) -> None:
 
 
 def _read_modes(path: str) -> dict[bytes, int]:
-    content = Path(path).read_bytes() if os.path.exists(path) else b""
+    content = Path(path).read_bytes() if exists(path) else b""
     records = (each.split(b" ", 1) for each in content.split(b"\0")[:-1])
     return {name: int(mode) for mode, name in records}
 
@@ -252,12 +253,12 @@ def _remove_database(path: str) -> None:
     A sidecar may have recreated them since the drop, and a stale log would corrupt the new one.
     """
     for suffix in ("", *SQLITE_SUFFIXES):
-        if os.path.isfile(path + suffix):
+        if is_file(path + suffix):
             with suppress(FileNotFoundError):
                 os.unlink(path + suffix)
     parent, name = os.path.split(path)
     metadata = os.path.join(parent, f".{name}{LITESTREAM_SUFFIX}")
-    if os.path.isdir(metadata):
+    if is_dir(metadata):
         remove_folder(metadata)
 
 

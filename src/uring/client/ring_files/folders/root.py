@@ -32,6 +32,7 @@ from uring.core.recipes.rings.fields import SIZE_MAX
 from uring.core.recipes.stored_json import Stored
 from uring.errors import Conflict
 from uring.utils.system.durable_files import create_directory, sync, sync_directory, write_new_file
+from uring.utils.system.file_checks import exists, is_dir
 
 # -- the record of a restore -----------------------------------------------------------------------
 #
@@ -110,14 +111,14 @@ class Root:
     def create(self) -> None:
         """Create the root, unless it was lost."""
         self.check()
-        if not os.path.isdir(self.path):
+        if not is_dir(self.path):
             create_directory(self.path)
             self.check()  # notes that it has existed
 
     def create_folder(self, vnode: int) -> None:
         self.create()
         folder = Path(self.folder(vnode))
-        if self._link is not None and not folder.exists():
+        if self._link is not None and not exists(folder):
             self._link.before_creating(vnode)
         folder.mkdir(exist_ok=True)
         sync_directory(self.path)
@@ -160,7 +161,7 @@ class Root:
             )
         with suppress(FileNotFoundError):  # a root that cannot be read must not pass for empty
             os.stat(self._record)
-        if os.path.exists(os.path.join(root, RESTORING_NAME)):
+        if exists(os.path.join(root, RESTORING_NAME)):
             raise Conflict(
                 f"the restore into the storage's root {root} has not finished; wait for it, or "
                 "empty the root and restore it again"
@@ -175,7 +176,7 @@ class Root:
             )
         own = _Record(binding.ring, binding.worker)
         path = Path(self._record)
-        if not path.exists():
+        if not exists(path):
             self._create_record(path, own)
         found = _Record.decode(path.read_bytes())
         if found is None or (found.ring, found.worker) != (own.ring, own.worker):
@@ -242,9 +243,9 @@ class Root:
 
     def _is_used(self, binding: Binding) -> bool:
         """A new volume is not used, although it has entries such as lost+found."""
-        if os.path.isdir(self.path) and self._has_vnodes():
+        if is_dir(self.path) and self._has_vnodes():
             return True
-        if not os.path.exists(self._record):
+        if not exists(self._record):
             return False
         # A start that the ring has refused leaves a record, too, but not one with a join.
         blank = _Record(binding.ring, binding.worker)
@@ -259,7 +260,7 @@ class Root:
             try:
                 os.link(temporary, path)  # unlike a rename, this lets only one worker win
             except OSError:
-                if not path.exists():  # the file system has no hard links
+                if not exists(path):  # the file system has no hard links
                     os.rename(temporary, path)
 
     @contextmanager
@@ -281,7 +282,7 @@ def _is_vnode_folder(path: Path) -> bool:
     """Ignore a folder with only Litestream's metadata, which Litestream recreates after a loss."""
     if not path.name.isdecimal():
         return False
-    names = os.listdir(path) if path.is_dir() else []
+    names = os.listdir(path) if is_dir(path) else []
     return not names or not all(name.endswith(LITESTREAM_SUFFIX) for name in names)
 
 
@@ -369,7 +370,7 @@ class OpenRoot:
 def require_original(root: str, binding: Binding, backup: str | None) -> None:
     """Raise Conflict if the root has taken the place of a running worker's."""
     marker = os.path.join(root, MARKER_NAME)
-    if not os.path.exists(marker):
+    if not exists(marker):
         return
     load = ""
     if backup is not None and binding.directory is not None:

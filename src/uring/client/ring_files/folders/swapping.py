@@ -36,6 +36,7 @@ from uring.client.ring_files.folders.files import (
 from uring.client.ring_files.folders.loading import INCOMING_PREFIX
 from uring.core.recipes.rings.orders import REPLACED_NAME
 from uring.utils.system.durable_files import create_directory, sync_directory, write_new_file
+from uring.utils.system.file_checks import exists, is_dir
 
 PREFETCHED_NAME = f"{INCOMING_PREFIX}prefetched"
 """The folder in the root for downloads whose turn has not come yet."""
@@ -52,8 +53,9 @@ class SetAside(NamedTuple):
 def finish_swaps(root: str) -> list[int]:
     """Return the vnodes whose swap still fails.  They lack some files, and must stay closed."""
     unfinished = []
-    for begun in sorted(Path(root).glob(f"{_BEGUN_PREFIX}*")):
-        vnode = int(begun.name.removeprefix(_BEGUN_PREFIX))
+    names = os.listdir(root) if is_dir(root) else []  # glob() would hide a failed listing
+    for name in sorted(each for each in names if each.startswith(_BEGUN_PREFIX)):
+        vnode = int(name.removeprefix(_BEGUN_PREFIX))
         try:
             Swap(root, vnode).finish()
         except LoadRefused:  # it is cancelled, and its order is carried out again
@@ -96,7 +98,7 @@ class Swap:
             self.new_files.rename(self._live)
             return SetAside()
         plan = plan_swap(self._live, self.new_files, selection, keeps_sets)
-        if plan.names and os.path.lexists(self._root / REPLACED_NAME):
+        if plan.names and exists(self._root / REPLACED_NAME, follow_symlinks=False):
             check_writable(self._root / REPLACED_NAME, self._waiting.stat().st_dev)
         check_unlocked(plan.files)
         tag = f"{token % 0x100_0000:06x}" if token else secrets.token_hex(3)
@@ -112,7 +114,9 @@ class Swap:
     def _new_folder(self, tag: str) -> str:
         moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
         names = (f"{self._live.name}-{moment}-{tag}{number:02x}" for number in range(0x100))
-        return next(it for it in names if not os.path.lexists(self._root / REPLACED_NAME / it))
+        return next(
+            it for it in names if not exists(self._root / REPLACED_NAME / it, follow_symlinks=False)
+        )
 
     def _find_set_aside(self, tag: str) -> SetAside | None:
         """After a crash, an order is carried out again, which only replaces the backup's files."""
@@ -125,13 +129,13 @@ class Swap:
     def finish(self) -> None:
         """Raises LoadRefused if the swap was cancelled.  After an OSError, call it again."""
         sync_directory(self._root)
-        if self.new_files.exists():  # an earlier call has failed just after the cancellation
+        if exists(self.new_files):  # an earlier call has failed just after the cancellation
             raise LoadRefused("the current files cannot be set aside; check the worker's disk")
         self.discard()
-        if not self._begun.exists():
+        if not exists(self._begun):
             return
         plan = self._begun / "plan"
-        if plan.exists():
+        if exists(plan):
             folder, *names = _read_list(plan)
             aside = self._root / REPLACED_NAME / folder
             try:
@@ -141,7 +145,7 @@ class Swap:
                 raise _refusal(error) from error
             plan.unlink()
         sync_directory(self._begun)
-        if (self._begun / "files").exists():
+        if exists(self._begun / "files"):
             create_directory(str(self._live))
             _merge(self._begun / "files", self._live)
             # Another merge would make folders writable again, after their modes are forgotten.
@@ -154,7 +158,7 @@ class Swap:
     def _set_aside(self, names: Sequence[str], aside: Path) -> None:
         for name in names:
             create_directory(str((aside / name).parent))
-            if os.path.lexists(self._live / name):
+            if exists(self._live / name, follow_symlinks=False):
                 _move(self._live / name, aside / name)
         for top in (aside, self._live):
             for parent in {(top / name).parent for name in names}:
@@ -162,7 +166,7 @@ class Swap:
         _remove_if_empty(aside)
 
     def _cancel(self, aside: Path) -> None:
-        if aside.exists():
+        if exists(aside):
             _merge(aside, self._live)
             _remove_if_empty(aside)
         self._set_modes(self._begun / "old-modes")
@@ -170,7 +174,7 @@ class Swap:
         sync_directory(self._root)
 
     def _set_modes(self, modes: Path) -> None:
-        lines = _read_list(modes) if modes.exists() else []
+        lines = _read_list(modes) if exists(modes) else []
         for mode, name in (each.split(" ", 1) for each in lines):
             folder = self._live / name
             with suppress(FileNotFoundError):  # another program may have removed it
@@ -208,7 +212,7 @@ def _read_list(path: Path) -> list[str]:
 
 def _merge(source: Path, target: Path) -> None:
     for entry in list(source.iterdir()):
-        if (target / entry.name).is_dir():
+        if is_dir(target / entry.name):
             _merge(entry, target / entry.name)
         else:
             _move(entry, target / entry.name)

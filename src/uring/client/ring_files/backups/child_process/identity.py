@@ -61,6 +61,7 @@ from uring.core.recipes.rings.advice import ring_command
 from uring.core.recipes.stored_json import decode
 from uring.utils.inputs.local_time import local_time
 from uring.utils.system.durable_files import replace_file
+from uring.utils.system.file_checks import exists
 
 # -- the right backup ------------------------------------------------------------------------------
 
@@ -372,7 +373,7 @@ class Sequence:
         # ahead of the newer copy's, too.
         clock = min(int(time.time() * ADOPTION_STEP), _CLOCK_MAX)
         number = max(found + ADOPTION_STEP, clock) + _step()
-        was_damaged = os.path.exists(self._path) and self._unseal() is None
+        was_damaged = exists(self._path) and self._unseal() is None
         is_explained = was_refused or Restored.read(self._root) is not None
         worker = self._opening.worker
         self._store(DiskSequence(worker, number, time.time(), was_damaged, is_explained))

@@ -21,6 +21,7 @@ from uring.client.ring_files.folders.files import (
     remove_folder,
 )
 from uring.client.ring_files.folders.space import Reservation
+from uring.utils.system.file_checks import exists
 
 HEARTBEAT_SECONDS = 0.25
 Digests: TypeAlias = dict[tuple[int, int], str]
@@ -81,7 +82,7 @@ class Scratch:
         self._folder = folder
 
     def clear(self) -> None:
-        if os.path.lexists(self._folder):  # an idle vnode's pass does not create it
+        if exists(self._folder, follow_symlinks=False):  # an idle vnode's pass does not create it
             remove_folder(self._folder)
 
     def new_path(self) -> str:
