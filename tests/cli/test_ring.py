@@ -337,4 +337,4 @@ class LiveRingTests(SynchronousTestCase):
 
         self.patch(BaseClient, "all_rings", all_rings)
         self.assertRegex(self.uring("--text", "doctor"), r"(?s)notice: .*ring upgrade.*\nhealthy\n")
-        self.assertEqual(len(json.loads(self.uring("--json", "doctor"))["notices"]), 1)
+        self.assertEqual(len(json.loads(self.uring("--json", "doctor"))["notices"]), 2)

@@ -95,7 +95,8 @@ class NodeTests(ShowTests, SynchronousTestCase):
             for subject in ("ring 'users'", "router 'chats'")
             for kind in ("blocked", "cookies")
         ]
-        self.assertEqual([each["subject"] for each in found["notices"]], subjects)
+        self.assertEqual([each["subject"] for each in found["notices"][1:]], subjects)
+        self.assertIn("makes no backups", found["notices"][0]["text"])
         self.assertNotIn("room", str(found))
 
     def test_the_doctor_stays_healthy_but_says_so_if_it_cannot_read_the_routers(self):

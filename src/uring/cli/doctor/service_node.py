@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
-from pathlib import Path
 
 from attrs import evolve
 
@@ -16,8 +15,7 @@ from uring.client.local_cluster import (
     named_folder,
     places,
 )
-from uring.core.diagnosis.cluster_view import ClusterView, MemberView
-from uring.core.diagnosis.findings import Finding, Kind
+from uring.core.diagnosis.findings import Finding
 
 
 def refusals_of_service() -> Iterator[Finding]:
@@ -37,27 +35,3 @@ def refusals_of_service() -> Iterator[Finding]:
             settings = evolve(settings, backup_dir=backup_dir_on_record(data))
             for each in LocalNode(settings).refusals() if has_data(data) else ():
                 yield evolve(each, subject=f"the service's node in {folder}")
-
-
-def service_notices(view: ClusterView) -> Iterator[Finding]:
-    for member in _services(view):
-        if not member.latest.get("backup"):
-            yield Finding(
-                Kind.NOTICE,
-                member.name,
-                "it makes no backups, so a lost disk loses its keys, jobs and rings",
-                next=[
-                    'set URING_BACKUP_DIR for "uring up" itself, to an existing folder on another '
-                    "disk, and restart the service: see docs/operations/one-node.md"
-                ],
-            )
-
-
-def _services(view: ClusterView) -> Iterator[MemberView]:
-    for cluster in view.named:
-        for member in cluster.members.values():
-            status = member.answer.status if member.answer else {}
-            folder = Path(status.get("data_dir") or "").parent
-            # Every other node has a command that restarts it.
-            if status.get("command") == "" and status["data_dir"] == str(folder / NODE_DATA):
-                yield member

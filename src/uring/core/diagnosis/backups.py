@@ -29,6 +29,24 @@ def check_backups(view: ClusterView) -> Iterator[Finding]:
                 yield _failing(member, backup, cluster.command)
 
 
+def missing_backup_notices(view: ClusterView) -> Iterator[Finding]:
+    """Yield a notice for each cluster whose members are all known to make no backups."""
+    for cluster in view.named:
+        is_etcd = any(each.status.get("engine") for each in cluster.results)
+        members = cluster.members.values()
+        if is_etcd or any(each.latest.get("backup") or not each.is_alive for each in members):
+            continue
+        yield Finding(
+            Kind.NOTICE,
+            f"cluster {cluster.id[:8]}",
+            "it makes no backups, so lost disks or a mistake can destroy its keys, jobs and rings",
+            next=[
+                'set --backup-dir, or URING_BACKUP_DIR for "uring up" itself, to an existing '
+                "folder on another disk, and restart: see docs/operations/backups.md"
+            ],
+        )
+
+
 def set_aside_command(directory: str, patterns: Iterable[str], name: str = "set-aside") -> str:
     """Return the command that hides the backups that match the shell's ``patterns``."""
     folder = shlex.quote(directory)

@@ -21,6 +21,7 @@ from twisted.python.failure import Failure
 
 from uring.core.engine.metrics import BackupStatus, OtherCluster, OtherCopy
 from uring.errors import UringError
+from uring.raft_node.backup.backup_disk import check_disk
 from uring.raft_node.backup.backup_file import Manifest
 from uring.raft_node.backup.directory import Archive, ArchiveError, is_lack_of_room
 from uring.raft_node.backup.names import Kept
@@ -42,7 +43,7 @@ FIRST_SECONDS = 30.0
 GRACE_SECONDS = 60.0
 """The last backup is reported as too old after two backup intervals plus this many seconds."""
 RESCAN_SECONDS = 10.0
-"""How often to rescan the directory while it has backups that do not belong there, in seconds."""
+"""How often to rescan the directory while it has a problem that an operator can fix, in seconds."""
 VERIFY_BYTES_PER_SECOND = 1 << 20
 """The slowest expected disk speed, used to compute the timeout for verifying a backup."""
 OTHER_CLUSTERS_MAX = 8
@@ -75,6 +76,7 @@ class PeriodicBackups:
     _others: tuple[OtherCluster, ...] = field(default=(), init=False)
     _copy: OtherCopy | None = field(default=None, init=False)
     _note_problem: str | None = field(default=None, init=False)
+    _disk_problem: str | None = field(default=None, init=False)
     _directory: str | None = field(default=None, init=False)
     _timer: LoopingCall = field(init=False)
     _attempt: Deferred[None] | None = field(default=None, init=False)
@@ -110,7 +112,7 @@ class PeriodicBackups:
             last_taken=None if last is None else last.taken,
             last_bytes=None if last is None else last.bytes,
             last_seconds=self._seconds,
-            problem=self._failure or self._overdue(),
+            problem=self._failure or self._disk_problem or self._overdue(),
             other_clusters=self._others,
             other_copy=self._copy,
             note_problem=self._note_problem,
@@ -196,7 +198,9 @@ class PeriodicBackups:
         self._report_note(archive)
         self._report_copy(archive, of_copies)
         self._note_others(others)
-        is_expected = not of_copies and all(each.replaced for each in self._others)
+        await self._check_disk(archive, kept[-1] if kept else None)
+        has_strangers = of_copies or not all(each.replaced for each in self._others)
+        is_expected = not (has_strangers or self._disk_problem)
         self._rescan_at = math.inf if is_expected else self.context.clock.seconds() + RESCAN_SECONDS
         if self.last is None:
             # Ignore backups that are dated in the future, since the clock must have been wrong.
@@ -204,6 +208,18 @@ class PeriodicBackups:
         if self._is_due():
             await self._back_up_making_room(archive)
             self._report_note(archive)
+            await self._check_disk(archive, self.last)
+
+    async def _check_disk(self, archive: Archive, latest: Kept | None) -> None:
+        data_dir = self.context.directory.path
+        check = partial(check_disk, data_dir, archive.path, latest.name if latest else None)
+        problem = await self._in_thread(check)
+        problem = problem and _printable(problem)
+        if problem != self._disk_problem:
+            self.last = None  # it is on the other disk
+            if problem:
+                self.context.log.error("{problem}", problem=problem)
+        self._disk_problem = problem
 
     def _report_note(self, archive: Archive) -> None:
         problem = archive.note.problem if archive.note else None
@@ -315,6 +331,6 @@ class PeriodicBackups:
         return done.addTimeout(timeout, self.context.clock)
 
 
-def _printable(path: Path) -> str:
+def _printable(path: Path | str) -> str:
     """JSON cannot hold a name that is not UTF-8."""
     return str(path).encode("utf-8", "replace").decode()

@@ -16,6 +16,7 @@ from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
+from uring.raft_node.backup.backup_disk import RECORD
 from uring.raft_node.backup.note import NOTE
 from uring.raft_node.store.directory import CONVERTING, JOURNAL, JOURNAL_NEW, LOCK, lock_directory
 from uring.raft_node.store.failures import DirectoryError
@@ -34,7 +35,7 @@ BEHIND = "BEHIND-BACKUPS"
 """Remembers that a start was refused because of a later backup; see ``later_backups.py``."""
 _NODE_FILES = (
     *(JOURNAL, JOURNAL_NEW, DATABASE, DATABASE_NEW, DATABASE_OLD, admin_token.FILE),
-    *("log", "state", "format-1", CONVERTING, MARKER, BEHIND, NOTE),
+    *("log", "state", "format-1", CONVERTING, MARKER, BEHIND, NOTE, RECORD),
 )
 """A node's files in either format, in the order in which they leave."""
 
