@@ -21,6 +21,10 @@ from uring.server.api.http.request import UringRequest
 from uring.server.api.protected_mode import ProtectedMode
 
 MODE = ProtectedMode(frozenset({"db1"}), "add a token first")
+PROXY_HEADERS = (
+    *("Forwarded", "Via", "X-Real-IP"),
+    *("X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"),
+)
 PROXIED = {"X-Forwarded-For": "192.0.2.9"}
 
 
@@ -105,11 +109,11 @@ class RestTests(ProtectedTestCase):
     async def test_a_local_client_is_served_unless_it_came_through_a_proxy(self):
         for headers, code in (
             ({}, 404),
-            (PROXIED, 401),
-            ({"Forwarded": "for=192.0.2.9"}, 401),
+            *(({name: "192.0.2.9"}, 401) for name in PROXY_HEADERS),
             ({"Host": "uring.example"}, 401),
         ):
-            self.assertEqual((await self.request("GET", "/kv/a", **headers)).code, code, headers)
+            for path in ("/kv/a", "/mring"):  # only the first has a fast path
+                self.assertEqual((await self.request("GET", path, **headers)).code, code, headers)
 
     async def test_each_request_on_a_proxys_connection_is_judged_by_itself(self):
         client = await self.connect()
@@ -121,7 +125,7 @@ class RestTests(ProtectedTestCase):
 
     async def test_a_proxy_cannot_write_on_the_fast_path_without_a_token(self):
         before = self.contents()
-        for name in ("X-Forwarded-For", "x-forwarded-for", "FORWARDED"):
+        for name in (*PROXY_HEADERS, "x-forwarded-for", "FORWARDED"):
             for value in ("192.0.2.9", ""):
                 response = await self.request("PUT", "/kv/a", b"1", **{name: value})
                 self.assertEqual(response.code, 401, (name, value))
@@ -161,7 +165,9 @@ class RestTests(ProtectedTestCase):
 
 class WebSocketTests(ProtectedTestCase):
     async def test_the_handshake_of_a_proxy_is_refused(self):
-        self.assertEqual((await self.handshake(**PROXIED))[1].json()["detail"], MODE.refusal)
+        for name in PROXY_HEADERS:
+            _, response = await self.handshake(**{name: "a"})
+            self.assertEqual(response.json()["detail"], MODE.refusal, name)
         self.assertEqual((await self.handshake())[1].code, 101)
 
     async def test_disabling_authentication_does_not_admit_a_waiting_stranger(self):
@@ -196,6 +202,9 @@ class EtcdTests(ProtectedTestCase, EtcdTestCase):
         for path in ("kv/range", "watch", "maintenance/status", "auth/status"):
             response = await self.request("POST", f"/v3/{path}", {}, **PROXIED)
             self.assertEqual((response.code, response.json()["message"]), (401, MODE.refusal), path)
+        for name in PROXY_HEADERS:
+            response = await self.request("POST", "/v3/kv/range", body, **{name: "a"})
+            self.assertEqual(response.code, 401, name)
         self.assertEqual((await self.request("POST", "/v3/kv/range", body)).code, 200)
         self.assertEqual((await self.request("GET", "/metrics", **PROXIED)).code, 401)
         self.assertEqual((await self.request("GET", "/livez", **PROXIED)).code, 200)
@@ -204,7 +213,8 @@ class EtcdTests(ProtectedTestCase, EtcdTestCase):
         client = await self.grpc()
         request = m.PutRequest(key=b"a", value=b"1")
         local = {":authority": "localhost:1"}
-        for headers in ({":authority": "uring.example"}, {**local, "x-forwarded-for": "a"}):
+        proxied = ({**local, name.lower(): "a"} for name in PROXY_HEADERS)
+        for headers in ({":authority": "uring.example"}, *proxied):
             await client.call("KV/Put", request, m.PutResponse, **local)
             refusal = await client.error("KV/Put", request, **headers)
             self.assertEqual(refusal, (m.Code.UNAUTHENTICATED, MODE.refusal))

@@ -13,7 +13,14 @@ from uring.server.api.authentication import Authenticator, certificate_name
 from uring.server.api.http.request import host_name
 from uring.utils.inputs.addresses import canonical
 
-PROXY_HEADERS = (b"forwarded", b"x-forwarded-for")
+PROXY_HEADERS = (
+    b"forwarded",
+    b"via",
+    b"x-forwarded-for",
+    b"x-forwarded-host",
+    b"x-forwarded-proto",
+    b"x-real-ip",
+)
 
 
 @frozen
