@@ -1,7 +1,10 @@
 """A client uses the other members once its endpoints fail, but only those of its own cluster."""
 
 import json
+import os
+from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import patch
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
@@ -11,7 +14,7 @@ from tests.client.transport.memory_network import TICK, LivenessTestCase, Node, 
 from uring.client import Client
 from uring.client.transport.members import ADDRESSES_MAX, Following, Members
 from uring.core.recipes.known_cluster import KnownCluster, digest_of
-from uring.errors import Unavailable
+from uring.errors import Unauthorized, Unavailable
 from uring.utils.runtime.errors import unreachable
 
 OURS, OTHER = "aa" * 16, "bb" * 16
@@ -23,6 +26,7 @@ class Member(Node):
         super().__init__(clock)
         self.cluster, self.addresses = OURS, ["a:1", "b:1", "c:1"]
         self.is_down = self.is_removed = self.is_leaderless = False
+        self.rejected_token = None
         self.requests = []
 
     async def connect(self, endpoint, receiver, timeout):
@@ -50,6 +54,8 @@ class MemberSocket(Socket):
             self.reply(200, about | ({"ask": node.addresses} if node.is_removed else {}))
         elif b"Uring-Cluster: " + OURS.encode() in request and node.cluster != OURS:
             self.reply(503, {"code": "other_cluster"})
+        elif node.rejected_token and node.rejected_token in request:
+            self.reply(401, {"code": "unauthorized"})
         elif node.is_removed:
             node.clock.callLater(node.commit_seconds, self.reply, 503, {"code": "not_member"})
         else:
@@ -71,6 +77,11 @@ class MemberSocket(Socket):
             self.say({"rid": rid, "code": 503, "data": None, "error": {"code": code}})
         else:
             super().carry_out(name, rid)
+
+
+class Witness:
+    def members_changed(self, members):
+        self.endpoints = members.endpoints
 
 
 class FollowingTests(LivenessTestCase):
@@ -136,6 +147,60 @@ class FollowingTests(LivenessTestCase):
         self.wait(TICK)
         self.within(1, client.put("k", "v"))
         self.assertEqual(client.address, "d:1")
+
+    def test_an_address_that_a_member_stops_listing_gets_nothing_although_its_id_matches(self):
+        client = self.connected()
+        witness = Witness()
+        client._context.transport.members.listeners[witness] = None
+        self.a.sockets[0].say({"Addresses": {"members": ["d:1"]}})
+        self.a.go_down()
+        self.d.go_down()
+        self.wait(TICK)
+        self.assert_fails(client)
+        self.assertEqual((self.b.requests + self.c.requests, witness.endpoints), ([], ["d:1"]))
+        self.a.is_down = False  # the client's own endpoint stays
+        self.within(1, client.put("k", "v"))
+
+    def test_a_removed_node_cannot_make_the_client_forget_a_member(self):
+        client = self.connected()
+        self.a.is_removed, self.a.addresses = True, ["d:1"]
+        self.b.is_down = self.c.is_down = self.d.is_down = True
+        self.assert_fails(client)
+        self.b.is_down = False
+        self.within(2, client.put("k", "v"))
+
+    def test_a_removed_node_cannot_bring_a_dropped_address_back(self):
+        client = self.connected()
+        self.a.sockets[0].say({"Addresses": {"members": ["d:1"]}})
+        self.a.is_removed = self.d.is_down = True
+        self.assert_fails(client)
+        self.assertEqual(self.b.requests + self.c.requests, [])
+
+    def test_a_members_refusal_of_the_token_fails_the_call_however_the_endpoint_fails(self):
+        for fault in ("is_stopped", "is_down"):
+            self.setUp()
+            client = self.connected()
+            self.b.rejected_token = self.c.rejected_token = b"SECRET"
+            self.a.go_down()
+            self.a.is_down = False
+            setattr(self.a, fault, True)
+            self.wait(TICK)
+            putting = Deferred.fromCoroutine(client.put("k", "v"))
+            self.wait(1)
+            self.failureResultOf(putting, Unauthorized)
+            self.b.rejected_token = self.c.rejected_token = None
+            self.within(2, client.put("k", "v"))
+
+    def test_a_members_refusal_makes_the_client_read_its_token_file_again(self):
+        file = Path(self.mktemp())
+        file.write_text("ID.SECRET")
+        with patch.dict(os.environ, URING_TOKEN_FILE=str(file)):
+            client = super().connected("http://a:1")
+        self.b.rejected_token = self.c.rejected_token = b"SECRET"
+        self.a.go_down()
+        self.wait(TICK)
+        file.write_text("ID.SUCCESSOR")
+        self.within(4, client.put("k", "v"))
 
     def test_a_new_client_follows_a_chain_of_removed_nodes(self):
         self.a.is_removed = self.b.is_removed = True
@@ -269,7 +334,7 @@ class AddressTests(SynchronousTestCase):
         members.learn("a:1", digest_of(OTHER), ["x:1"])
         self.assertEqual(members.endpoints, [])
         for port in range(1, 100):
-            members.learn("a:1", digest_of(OURS), [f"b:{port}"])
+            members.learn("a:1", digest_of(OURS), [f"b:{port}"], is_current=False)
         self.assertEqual((members.endpoints[0], len(members.endpoints)), ("b:99", ADDRESSES_MAX))
 
     def test_an_address_must_show_both_the_learned_and_the_known_cluster(self):

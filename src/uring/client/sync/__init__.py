@@ -88,7 +88,7 @@ class Client(BaseClient):
     seconds during a watch or a wait for a lock.  It sends no pings to etcd.  Large transfers do not
     cause a failover, but may need a longer ``timeout``.
 
-    The client remembers the 16 newest addresses of members.  It learns none over REST or from etcd.
+    The client remembers the addresses of up to 16 members.  It learns none over REST or from etcd.
     Many programs use the port 8080, so the client sends its token to that default address
     only after the server has named itself as uring.
 

@@ -22,7 +22,6 @@ from uring.utils.inputs.addresses import PLAIN, SECURE, is_loopback_address
 from uring.utils.runtime import endpoints as addresses
 
 ADDRESSES_MAX = 16
-"""Addresses are added to the known ones, because the node that reports them may lag behind."""
 
 
 class Following(NamedTuple):
@@ -54,7 +53,9 @@ class Members:
 
     def __init__(self, cluster: KnownCluster, following: Following | None) -> None:
         self.endpoints: list[str] = []
-        """The learned endpoints, newest first.  They can include the client's own."""
+        """The learned endpoints, newest first.  They can include the client's own.
+
+        One that a member stops listing is dropped, because a copy of the cluster may be there."""
         self.digest = ""
         """Identifies the cluster that they belong to."""
         self.listeners: WeakKeyDictionary[Listener, None] = WeakKeyDictionary()
@@ -69,8 +70,14 @@ class Members:
     def is_following(self) -> bool:
         return self._following is not None
 
-    def learn(self, source: str, digest: str, reported: Iterable[object]) -> None:
-        """Add the addresses that the node at ``source`` has reported for its cluster."""
+    def learn(
+        self, source: str, digest: str, reported: Iterable[object], is_current: bool = True
+    ) -> None:
+        """Adopt the addresses that the node at ``source`` has reported for its cluster.
+
+        A node accepts a WebSocket only while it is up to date.  A removed node may be far behind,
+        so its addresses are only added to the known ones.
+        """
         known = digest_of(self._cluster.id) or self.digest
         if self._following is None or not digest or known not in ("", digest):
             return
@@ -79,9 +86,11 @@ class Members:
             with suppress(ValueError):
                 found.append(self._following.endpoint(source, str(address)))
         earlier = self.endpoints if digest == self.digest else []
-        if any(found):
+        if found and is_current:
             self.former = {*self.former, *earlier}.difference(found)
-        self._set(digest, list(dict.fromkeys(filter(None, [*found, *earlier])))[:ADDRESSES_MAX])
+            earlier = []
+        kept = [each for each in [*found, *earlier] if each and each not in self.former]
+        self._set(digest, list(dict.fromkeys(kept))[:ADDRESSES_MAX])
 
     def note_removed(self, endpoint: str) -> None:
         """Remember that one of the client's own endpoints is no member, and may name those."""
@@ -97,7 +106,7 @@ class Members:
         found = answer.data if isinstance(answer.data, Mapping) else {}
         digest = str(found.get("cluster_digest") or "")
         if isinstance(successors := found.get("ask"), list):
-            self.learn(endpoint, digest, successors)
+            self.learn(endpoint, digest, successors, is_current=False)
         if not digest or digest != self.digest or digest_of(self._cluster.id) not in ("", digest):
             raise Unavailable(f"{endpoint} does not belong to this client's cluster any more")
         if found.get("has_leader") is not True:
