@@ -287,8 +287,8 @@ class FailureTests(PeriodicTestCase):
         """A directory that does not answer costs the attempt, and no other begins meanwhile."""
         self.harness.clock.advance(20)
         self.thread.run_one()  # what there is
+        self.thread.run_one()  # which disk it is on
         self.thread.run_one()  # begun
-        self.thread.run_one()
         self.harness.background.run_one()  # the header is read, and not written yet
         self.assertEqual(self.thread.pending, 1)
         self.assertEqual(len(self.harness.node.backups.running), 1)

@@ -98,6 +98,7 @@ class MoveTests(MoveTestCase):
     async def test_all_members_move_together(self):
         for node in await self.form():
             await node.stopService()
+        self.assertRegex(self.refusal(1, self.new), f"--moved-from {self.first}.* --peer HOST:PORT")
         founder = self.start(1, self.new, f"--moved-from={self.first}", f"--peer={self.other}")
         member = self.start(2, self.other, f"--moved-from={self.second}", f"--peer={self.new}")
         await self.assert_serves_at(founder, self.new)

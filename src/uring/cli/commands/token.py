@@ -97,8 +97,8 @@ def list_(client: Client, settings: Settings) -> None:
 @click.option(
     "--disable-auth",
     is_flag=True,
-    help="Remove all other tokens too.  Nodes then serve local clients without a token, and refuse "
-    "clients on other machines.",
+    help="Remove all other tokens too.  Local clients and those with a certificate then have full "
+    "access.  So has every other client of a node with --insecure.",
 )
 @with_client
 def remove(client: Client, settings: Settings, token_id: str, disable_auth: bool) -> None:

@@ -216,7 +216,8 @@ def remove(
         raise Conflict(
             "this is the last token with the role admin; to replace it, first run "
             '"uring token add admin --role admin"; to remove all tokens, which gives every local '
-            f'user full access, run "uring token remove {name} --disable-auth"'
+            "user full access, and with --insecure everybody, run "
+            f'"uring token remove {name} --disable-auth"'
         )
     return _store(found, rest)
 

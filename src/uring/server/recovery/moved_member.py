@@ -51,7 +51,8 @@ def require_recorded_address(settings: Settings, directory: DataDirectory) -> No
         f"{settings.data_dir}: member {settings.node_id} was at {recorded}, and would now be at "
         f"{address}.  This may be another cluster's disk, or a copy, which could take the "
         "original's place and lose its writes.  Check that the right disk is mounted.  If the "
-        f"member has moved, start it with --moved-from {shlex.quote(recorded)}.  If its address "
+        f"member has moved, start it with --moved-from {shlex.quote(recorded)}.  If the others "
+        "have moved too, also name each one's new address with --peer HOST:PORT.  If its address "
         f"keeps changing, also --advertise a host name.  {COPY_ADVICE}"
     )
 
