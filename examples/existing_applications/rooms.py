@@ -25,5 +25,5 @@ class Member(AsyncWebsocketConsumer):
 
 
 sockets = URLRouter([path("ws/rooms/<room>/", Member.as_asgi())])
-application = ProtocolTypeRouter({"http": get_asgi_application(), "websocket": sockets})
-app = Router(application, "rooms", key="/ws/rooms/{key}")
+protocols = ProtocolTypeRouter({"http": get_asgi_application(), "websocket": sockets})
+application = Router(protocols, "rooms", key="/ws/rooms/{key}")

@@ -138,15 +138,25 @@ class RingRouterTests(Cases, RingRouterTestCase):
         requests += (worker.request("/", headers=headers(it)["headers"]) for it in lines)
         for request in requests:
             self.assertEqual((await request).status, 400, request.scope)
-            self.assertIn("{key:str}", request.text)
+        self.assertIn("{key:str}", (await worker.request("/", query_string=b"room=a/b")).text)
         self.assertEqual(self.calls, [])
         for key in "...", ".a", "a..b", "%2F", "Ada Löw":
             self.assertEqual((await worker.request(f"/rooms/{key}")).status, 200)
 
-    async def test_the_converter_str_admits_any_key(self):
-        worker = await self.worker(key="?room={key:str}")
-        await worker.request("/", query_string=b"room=../a")
-        self.assertEqual(self.events, ["start ../a"])
+    async def check_only_inner_slashes_are_admitted(self, key):
+        worker = await self.worker(key=key)
+        for name in ".", "..", "../a", "a/..", "a/../../b", "./a", "a/./b", "/a", "a\\b", "a\0":
+            request = await worker.request("/", query_string=f"room={name}".encode())
+            self.assertEqual(request.status, 400, name)
+        for name in "org/team", "a../..b":
+            await worker.request("/", query_string=f"room={name}".encode())
+        self.assertEqual(self.events, ["start org/team", "start a../..b"])
+
+    async def test_the_converter_str_cannot_lead_out_of_a_vnodes_folder(self):
+        await self.check_only_inner_slashes_are_admitted("?room={key:str}")
+
+    async def test_a_function_cannot_lead_out_of_a_vnodes_folder(self):
+        await self.check_only_inner_slashes_are_admitted(lambda it: it["query_string"][5:].decode())
 
     async def test_a_plain_key_is_unrestricted_with_another_storage(self):
         names = "dump", "load", "drop", "has_data"

@@ -14,10 +14,11 @@ from tests.support.waiting import WAIT_SECONDS
 
 
 @asynccontextmanager
-async def serving(router):
+async def serving(router, lifespan="auto"):
     """Yield the server, whose ``http`` is a client, and whose ``task`` ends when it has stopped."""
     (port,) = free_ports(1)
-    server = uvicorn.Server(uvicorn.Config(router, log_config=None, ws="none", access_log=False))
+    config = uvicorn.Config(router, lifespan=lifespan, log_config=None, ws="none", access_log=False)
+    server = uvicorn.Server(config)
     server.task = asyncio.create_task(server.serve([socket.create_server((HOST, port))]))
     options = {"timeout": WAIT_SECONDS, "verify": False, "trust_env": False}
     try:

@@ -10,7 +10,7 @@ See docs/guides/router.md.  Start with ``router.py``, ``ring_router.py`` or ``se
   and ``claims.py`` follow what a call has started and claimed.
 - ``relay.py`` and ``inbound.py`` are the entry's and the owner's ends of a forwarded request.
 - ``exchange.py`` lets all of them interrupt a conversation with a client.
-- ``bypass.py`` fails the startup if the server does not run the router at all.
+- ``bypass.py`` refuses a server that does not run the router at all.
 
 :mod:`uring.client.routers` decides each key's owner, and how the key ends.
 """

@@ -28,7 +28,7 @@ _SOURCES = (
 )
 _EXAMPLES = '"/chats/{key}", "?room={key}", "X-Tenant: {key}" or "Cookie: cart={key}"'
 _CREDENTIAL_HEADERS = ("authorization", "proxy-authorization")
-_LEAVES_FOLDER = re.compile(r"\A\.\.?\Z|[/\\\0]")
+_LEAVES_FOLDER = re.compile(r"(?:\A|/)\.\.?(?:/|\Z)|\A/|[\\\0]")
 _SLUG = re.compile(r"[a-z0-9_-]{1,100}")
 _INTEGER = re.compile(r"\s*([+-]?[0-9]+)(?:\.0+)?\s*")
 _INNER = ("app", "application", "inner", "other_asgi_app")
@@ -58,10 +58,9 @@ def _as_slug(text: str) -> str:
 
 
 def _as_file_name(text: str) -> str:
-    if _LEAVES_FOLDER.search(text):
+    if "/" in text:
         raise InvalidKey(
-            "the key must not be '.' or '..', or contain a slash, a backslash or NUL, unless the "
-            "router's pattern has {key:str}"
+            "the key must not contain a slash, unless the router's pattern has {key:str}"
         )
     return text
 
@@ -97,6 +96,7 @@ class KeyExtractor:
         self.roots: tuple[str, ...] = ()
         """The application's own settings, which replace the server's ``root_path``."""
         self._normalize: Callable[[str], str] | None = None
+        self._has_folders = has_folders
         self._default_normalizer = _as_file_name if has_folders else None
         self._cookies: list[str] = []
         patterns = key if isinstance(key, list | tuple) else [key]
@@ -171,6 +171,11 @@ class KeyExtractor:
         if problem := key_problem(key):
             raise InvalidKey(problem)
         key = str.__str__(key)
+        if self._has_folders and _LEAVES_FOLDER.search(key):
+            raise InvalidKey(
+                "the key must not start with a slash, contain a backslash or NUL, or have the "
+                "segment '.' or '..'"
+            )
         return self.conceal(key if self._normalize is None else self._normalize(key))
 
     def conceal(self, key: str) -> str:

@@ -17,7 +17,7 @@ from uring.client.routers.counting.monitor import Monitor
 from uring.client.routers.counting.traffic import Tally
 from uring.client.routers.owners import Owners
 from uring.core.recipes.argument_checks import TTL_SECONDS_MAX, check_seconds
-from uring.integrations.asgi.bypass import inside_router, refuse_bypass
+from uring.integrations.asgi.bypass import lift_refusal, refuse_bypass
 from uring.integrations.asgi.claims import Claims
 from uring.integrations.asgi.draining import closing_connection, drained_on_sigterm
 from uring.integrations.asgi.exchange import answer, status_of
@@ -102,6 +102,8 @@ class Middleware(ABC):
         return AsgiWorker(self._context, host, owners)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if not self._workers:
+            lift_refusal(self.app)
         kind = scope["type"]
         if kind == "lifespan":
             await self._lifespan(scope, receive, send)
@@ -109,8 +111,8 @@ class Middleware(ABC):
         worker = self._workers.get(asyncio.get_running_loop()) if self._workers else None
         if worker is not None:
             # A request that the program sends to its own router has not come through the server.
-            for name, value in worker.host.scope["state"].items():
-                scope.setdefault("state", {}).setdefault(name, value)
+            state = scope.setdefault("state", {})
+            state.update(worker.host.scope["state"] | state)
             if worker.is_draining:
                 send = closing_connection(scope, send)
         try:
@@ -160,8 +162,7 @@ class Middleware(ABC):
             if each not in self._lifespan_loops:
                 self._latest_workers.pop(each, None)
         try:
-            with inside_router():
-                await ServerLifespan(running, receive, send).run(self.app, scope)
+            await ServerLifespan(running, receive, send).run(self.app, scope)
         finally:
             self._lifespan_loops.remove(loop)
 

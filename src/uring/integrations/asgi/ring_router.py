@@ -29,8 +29,8 @@ class RingRouter(KeyedMiddleware):
 
     :param name: The name of the ring.
     :param storage: Your data, as a :class:`FolderStorage` or another :class:`VnodeStorage`.  With
-        a ``FolderStorage``, a plain ``{key}`` refuses ``.``, ``..``, slashes, backslashes and NUL.
-        ``{key:str}`` admits them.
+        a ``FolderStorage``, a key gets 400 if it starts with a slash, has a backslash or NUL, or
+        has the segment ``.`` or ``..``.  Only ``{key:str}`` and functions admit ``org/team``.
     :param timeout: How long a request waits for its key, and a vnode's keys may take to end.
     :param shutdown_timeout: How long a stop or a move waits for long requests and tasks.
     :param max_keys: How many keys are live at most.  The longest idle one ends for a new one.

@@ -92,7 +92,7 @@ CHAINLIT = FILES["serve_assistant.py"]
 SHINY = FILES["sizes.py"]
 MARIMO = FILES["serve_analysis.py"]
 SOCKETIO = FILES["chat.py"]
-CHANNELS = FILES["rooms.py"]
+CHANNELS = FILES["rooms.py"].replace("\napplication = ", "\napp = ")  # the run serves `app`
 CARTS = FILES["carts.py"]
 (FASTAPI_COMMANDS,) = (each.text for each in _BLOCKS if each.test and not each.file)
 SESSIONS = _join(_app("counts"), 'SessionRouter(api, "counts", cookie="worker")')
