@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import psutil
 from twisted.internet.task import deferLater
@@ -30,6 +33,48 @@ async def main(address, name, ttl):
 os.setsid()
 asyncio.run(main(sys.argv[1], sys.argv[2], float(sys.argv[3])))
 """
+WITH_CHILDREN = """
+import multiprocessing, os, sys, time
+from concurrent.futures import ProcessPoolExecutor
+from uring.client.sync import Client
+
+def work():
+    print(os.getpid(), flush=True)
+    time.sleep(60)
+
+def delegate(method):
+    multiprocessing.get_context(method).Process(target=work).start()
+    os._exit(0)
+
+def main(address, name, ttl):
+    method, kind = name.split("-")
+    context = multiprocessing.get_context(method)
+    if kind == "daemon":
+        os.closerange(3, 100)
+    elif kind == "pool":
+        pool = context.Pool(1)
+    with Client(address).lock(name, float(ttl), witness=True):
+        print(os.getpid(), flush=True)
+        if kind == "pool":
+            pool.apply(work)
+        elif kind == "executor":
+            ProcessPoolExecutor(1, context).submit(work).result()
+        elif kind == "grandchild":
+            context.Process(target=delegate, args=["fork"]).start()
+        else:
+            context.Process(target=work).start()
+        time.sleep(60)
+
+def sibling(*arguments):
+    multiprocessing.Process(target=time.sleep, args=[60]).start()
+    multiprocessing.Process(target=main, args=arguments).start()
+    time.sleep(60)
+
+if __name__ == "__main__":
+    os.setsid()
+    (sibling if sys.argv[2].endswith("sibling") else main)(*sys.argv[1:])
+"""
+START_METHODS = "fork", "forkserver", "spawn"
 LONG, SHORT = 2 * WAIT_SECONDS, 1.0
 """A TTL that ends after the timeout of the tests, and the shortest one."""
 
@@ -70,6 +115,12 @@ class WitnessTests(ProcessTestCase):
             worker.kill()
             await worker.ended
 
+    async def end_group(self, worker: Worker, group: int) -> None:
+        # The resource tracker ignores SIGTERM, and cleans up after the others.
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(group, signal.SIGTERM)
+        await worker.ended
+
     async def is_free(self, name: str) -> bool:
         try:
             async with self.client.lock(name, wait=0):
@@ -105,6 +156,44 @@ class WitnessTests(ProcessTestCase):
         self.assertEqual(await closed.line(), "closed")
         self.assertFalse(psutil.pid_exists(closed.witness))
         self.assertTrue(psutil.pid_exists(closed.pid))
+
+    async def check_child_delays_takeover(self, *names: str) -> None:
+        """Each name has a start method, and one of the kinds of child in WITH_CHILDREN."""
+        self.client = (await self.shared(1)).clients[0].rest
+        script = Path(self.enterContext(TemporaryDirectory()), "worker.py")
+        script.write_text(WITH_CHILDREN)
+        for name in names:
+            worker = Worker()
+            words = [sys.executable, "-Wignore", str(script), self.client.address, name, str(LONG)]
+            self.reactor.spawnProcess(worker, sys.executable, words, env=os.environ)
+            self.addCleanup(self.end_group, worker, worker.pid)
+            holder, child = int(await worker.line()), int(await worker.line())
+            os.kill(holder, signal.SIGKILL)
+            await deferLater(self.reactor, 0.5)  # a wrong revocation takes milliseconds
+            self.assertFalse(await self.is_free(name), name)
+            os.kill(child, signal.SIGKILL)
+            await self.until_free(name)
+
+    @slow
+    async def test_a_child_of_any_start_method_keeps_the_lock_until_it_exits(self) -> None:
+        await self.check_child_delays_takeover(*(f"{it}-process" for it in START_METHODS))
+
+    @slow
+    async def test_a_pool_that_is_older_than_the_client_keeps_the_lock(self) -> None:
+        await self.check_child_delays_takeover(*(f"{it}-pool" for it in START_METHODS))
+
+    @slow
+    async def test_an_executor_and_a_grandchild_keep_the_lock(self) -> None:
+        await self.check_child_delays_takeover("forkserver-executor", "spawn-grandchild")
+
+    @slow
+    async def test_a_daemon_that_has_closed_all_descriptors_can_start_children(self) -> None:
+        await self.check_child_delays_takeover("spawn-daemon")
+
+    @slow
+    async def test_parent_sibling_and_idle_helpers_of_a_worker_do_not_keep_its_lock(self) -> None:
+        """They keep the fork server and the resource tracker running."""
+        await self.check_child_delays_takeover("forkserver-sibling", "spawn-sibling")
 
     @slow
     async def test_parent(self) -> None:

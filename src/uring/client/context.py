@@ -18,6 +18,7 @@ from uring.client.configuration import Configuration
 from uring.client.leases.abandoned import FormerLeases, LeaseCalls
 from uring.client.transport.failover import Transport
 from uring.client.transport.node_transport import NodeTransport
+from uring.utils.runtime import descendants  # noqa: F401 (it must precede any process pool)
 from uring.utils.runtime.base import Runtime
 from uring.utils.runtime.network import Http
 

@@ -144,11 +144,13 @@ def receive(channel: socket.socket) -> bytes:
 class LeaseWatcher(Thread):
     """A thread that monitors a worker process on behalf of one of its leases."""
 
-    def __init__(self, order: dict[str, Any], channel: int, memory: int, process: int) -> None:
+    def __init__(
+        self, order: dict[str, Any], channel: int, memory: int, process: int, *pipes: int
+    ) -> None:
         """Set up the thread with the settings in ``order``, which come from ``Witness.watch``.
 
-        ``process`` is the worker's pidfd.  The thread takes ownership of the file descriptors
-        ``channel``, ``memory`` and ``process``, and closes them.
+        ``process`` is the worker's pidfd, and ``pipes`` hang up when its descendants have exited.
+        The thread takes ownership of all file descriptors, and closes them.
         """
         super().__init__(daemon=False)  # keep the witness running until all leases are handled
         self.lease: int = order["lease"]
@@ -168,6 +170,7 @@ class LeaseWatcher(Thread):
         self._times = self._memory[:TIMES_BYTES].cast("d")
         os.close(memory)
         self._process = process
+        self._pipes = pipes
         self._renewal = Thread()
         self._delay = min(_DELAY_SECONDS, self.ttl / 12)
 
@@ -176,26 +179,28 @@ class LeaseWatcher(Thread):
             if self._wait_for_end():
                 self._ask("DELETE", min(self.ttl, REVOKE_SECONDS))
         finally:
-            os.close(self._process)
+            for descriptor in self._process, *self._pipes:
+                os.close(descriptor)
             self._channel.close()
 
     def _wait_for_end(self) -> bool:
         """Monitor the worker.  Return True if it died, or False if the lease must not be revoked.
 
-        The worker counts as dead only once its process has exited and its channel has closed.  A
-        closed channel alone proves nothing, because some programs close all file descriptors.  An
-        exit alone is not enough either, because forked children may continue the work, and they
-        keep the channel open.  If only one of the two events happens, the lease is left to expire.
+        The worker counts as dead only once its process has exited, and its channel and pipes have
+        closed.  Those alone prove nothing, because some programs close all file descriptors.  An
+        exit alone is not enough either, because children may continue the work, and they keep the
+        pipes open.  If only some of these events happen, the lease is left to expire.
 
         Also returns False when the worker releases the lease.
         """
         poll = select.poll()
-        alive = {self._channel.fileno(), self._process}
+        worker = {self._channel.fileno(), self._process}
+        alive = {*worker, *self._pipes}
         for descriptor in alive:
             poll.register(descriptor, select.POLLIN)
         give_up_at = float("inf")
         while alive:
-            wait = self._next_check() if len(alive) == 2 else give_up_at - seconds()
+            wait = self._next_check() if worker <= alive else give_up_at - seconds()
             if wait <= 0:
                 return False
             for descriptor, _ in poll.poll(min(wait, _POLL_SECONDS_MAX) * 1000 + 1):
@@ -207,9 +212,10 @@ class LeaseWatcher(Thread):
                         continue
                 poll.unregister(descriptor)
                 alive.remove(descriptor)
-                give_up_at = min(give_up_at, seconds() + self.ttl)
-            if len(alive) == 2:
+            if worker <= alive:
                 self._check()
+            else:
+                give_up_at = min(give_up_at, seconds() + self.ttl)
         return True
 
     def _next_check(self) -> float:
@@ -441,7 +447,7 @@ def serve(control: socket.socket) -> None:
     # does.
     control.setblocking(True)
     while True:
-        order, descriptors, _, _ = socket.recv_fds(control, 2**18, 3)
+        order, descriptors, _, _ = socket.recv_fds(control, 2**18, 4)
         if not order:
             return
         LeaseWatcher(json.loads(order), *descriptors).start()
