@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 from functools import lru_cache
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 from attrs import frozen
 
 from uring.client.data_types import pydantic_types
 from uring.client.data_types.fields import is_model
+from uring.client.data_types.nested_types import refuse_recursive_aliases, with_defaults
 from uring.client.data_types.round_trip import check_unchanged, has_same_type
 from uring.client.data_types.unknown_fields import ignoring_unknown_fields
 from uring.client.errors import InvalidType, InvalidValue
@@ -32,7 +33,7 @@ class DataType:
             return
         try:
             _converter(self.kind)
-        except (TypeError, NameError) as error:
+        except Exception as error:  # an annotation is evaluated only now, and can raise anything
             raise InvalidType(f"cannot use {self.kind!r:.100} as data_type: {error}") from None
 
     @property
@@ -131,8 +132,12 @@ def _converter(kind: Hashable) -> _MsgspecConverter | pydantic_types.Converter:
     """
     from msgspec.inspect import CustomType, type_info
 
+    kind = with_defaults(kind)
     classes = pydantic_types.classes_in(kind)
+    for model in filter(is_model, classes):
+        cast("Any", model).model_rebuild()  # raises if an annotation is still undefined
     try:
+        refuse_recursive_aliases(kind)
         info = type_info(kind)
         if isinstance(info, CustomType) and not is_model(info.cls):
             raise TypeError(f"pass a type such as {_SUPPORTED}")

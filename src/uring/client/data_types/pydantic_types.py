@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import dataclasses
-from contextlib import suppress
 from functools import lru_cache, partial
-from typing import Any, get_args, get_origin, get_type_hints
+from typing import Any
 
 import msgspec
 from attrs import frozen
 
 from uring.client.data_types.fields import field_names, is_model
+from uring.client.data_types.nested_types import types_in
 from uring.client.data_types.unknown_fields import ignoring_unknown_fields
 from uring.client.transport import json_text
 
@@ -77,20 +77,7 @@ def is_dataclass(kind: Any) -> bool:
 
 def classes_in(kind: Any) -> list[type]:
     """Return the pydantic models and dataclasses in the type ``kind``, and in its fields."""
-    seen = []
-    waiting = [kind]
-    while waiting:
-        each = waiting.pop()
-        if each is None or each in seen:
-            continue
-        seen.append(each)
-        waiting += [get_origin(each), *get_args(each)]
-        if isinstance(each, type) and not is_model(each):
-            with suppress(NameError, TypeError):  # msgspec reports the annotations that matter
-                waiting += get_type_hints(each).values()
-        elif type(each).__name__ == "TypeAliasType":
-            waiting.append(each.__value__)
-    return [each for each in seen if is_model(each) or is_dataclass(each)]
+    return [each for each in types_in(kind) if is_model(each) or is_dataclass(each)]
 
 
 def validate_dataclasses(value: Any) -> None:

@@ -10,6 +10,7 @@ from string import Formatter
 from typing import Any
 
 from uring.client.errors import InvalidType, InvalidValue
+from uring.client.signatures import signature_of
 from uring.core.recipes.argument_checks import check_text
 
 
@@ -63,7 +64,7 @@ class NameTemplate:
         """Return a callable that builds the lock name from the arguments passed to ``function``."""
         if not self._parameters:
             return lambda args, kwargs: self.example
-        signature = inspect.signature(function)
+        signature = signature_of(function)
         for unknown in sorted(self._parameters - signature.parameters.keys()):
             raise InvalidValue(
                 f"{self._text!r}: the field {{{unknown}}} is not a parameter of "

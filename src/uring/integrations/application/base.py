@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, ClassVar, TypeVar, cast
 
 from uring.client import Health
+from uring.client.signatures import accepts
 from uring.integrations.application.registry import Registry
 from uring.integrations.sql.backend import Backend
 from uring.integrations.sql.divergence.detector import Detector, is_enabled, note_activity
@@ -177,11 +178,9 @@ class Application[B: Backend](ABC):
 
     def check_expected(self, function: Callable[..., Any]) -> None:
         arguments = ["session"] if self.passes_session else []
-        try:
-            inspect.signature(function).bind(*arguments)
-        except TypeError:
+        if not accepts(function, arguments):
             expected = "one argument, the session" if arguments else "no arguments"
-            raise TypeError(f"an expected function is called with {expected}") from None
+            raise TypeError(f"an expected function is called with {expected}")
 
     def iterate(self, function: Callable[..., Any]) -> Generator[Any]:
         """Call an ``expected`` function on the primary database, and yield its entries."""

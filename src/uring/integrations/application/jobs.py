@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Callable
 from datetime import datetime
 from functools import partial
@@ -10,6 +9,7 @@ from typing import Any, TypeAlias
 
 from attrs import frozen
 
+from uring.client.signatures import accepts
 from uring.core.recipes.argument_checks import check_flag
 from uring.integrations.application.base import Application
 
@@ -52,10 +52,8 @@ class Job:
         if check_flag("atomic", self.atomic):
             application.check_database(self.using, atomic=True)
         arguments, expected = self._arguments()
-        try:
-            inspect.signature(self.function).bind(*arguments)
-        except TypeError:
-            raise TypeError(f"{self.title} is called with {expected}") from None
+        if not accepts(self.function, arguments):
+            raise TypeError(f"{self.title} is called with {expected}")
 
     def _arguments(self) -> tuple[list[str], str]:
         """Return the names of the function's arguments, and a description for error messages."""

@@ -23,6 +23,7 @@ from uring.client.jobs.timers.limits import Limits
 from uring.client.jobs.timers.service import TimerService
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.results import Item
+from uring.client.signatures import accepts
 from uring.client.wrappers import core_of
 from uring.core.recipes.jobs.give_up_calls import calls_name, is_withdrawn, timer_of
 from uring.core.recipes.jobs.timers import Record, TimerKeys
@@ -36,10 +37,8 @@ def check_callback(context: Context, callback: Callable[..., Any]) -> None:
     context.runtime.check_work(callback)
     if inspect.isgeneratorfunction(callback) or inspect.isasyncgenfunction(callback):
         raise InvalidType(f"{callback!r} cannot be on_give_up, because it contains `yield`")
-    try:
-        inspect.signature(callback).bind("run", "error")
-    except TypeError:
-        raise InvalidType("on_give_up is called with two arguments: run and error") from None
+    if not accepts(callback, ["run", "error"]):
+        raise InvalidType("on_give_up is called with two arguments: run and error")
 
 
 class GiveUpCalls(TimerService):

@@ -1,0 +1,135 @@
+"""Functions and data types with deferred annotations, type parameters and ``type`` aliases."""
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import pydantic
+from sqlalchemy import MetaData
+from sqlalchemy.orm import sessionmaker
+from twisted.trial.unittest import SynchronousTestCase
+
+from uring.client import InvalidType
+from uring.client.data_types import DataType
+from uring.client.sync import Client
+from uring.integrations.sqlalchemy import Database
+from uring.testing import fresh_node
+
+if TYPE_CHECKING:
+    from decimal import Decimal as Unknown
+
+
+@dataclass
+class Tree[T]:
+    value: T
+    children: list[Tree[T]]
+    leaf: Leaf | None = None
+
+
+@dataclass
+class Leaf:
+    number: int
+
+
+@dataclass
+class Box[T = Leaf]:
+    content: T
+
+
+type Forest[T] = list[Tree[T]]
+type Link = Chain | None
+type Json = dict[str, Json] | list[Json] | str | int | None
+type Nested[T] = T | list[Nested[T]]
+type Models = Model | list[Models]
+type Missing = Unknown
+type Itself = Itself
+
+
+@dataclass
+class Chain:
+    next: Link
+
+
+@dataclass
+class WithJson:
+    content: Json
+
+
+@dataclass
+class WithUnknown:
+    content: Unknown
+
+
+@dataclass
+class WithTypo:
+    content: pydantic.Typo
+
+
+class Model(pydantic.BaseModel):
+    content: Json
+    later: LaterModel | None = None
+
+
+class LaterModel(pydantic.BaseModel):
+    number: int
+
+
+class ModelWithUnknown(pydantic.BaseModel):
+    content: Unknown
+
+
+class DataTypeTests(SynchronousTestCase):
+    def test_generic_and_recursive_classes_and_their_aliases_survive(self):
+        tree = Tree(Leaf(1), [Tree(Leaf(2), [])], Leaf(3))
+        model = Model(content={"a": [1]}, later=LaterModel(number=1))
+        for kind, value in (
+            (Tree[Leaf], tree),
+            (Forest[Leaf], [tree]),
+            (Box, Box(Leaf(1))),
+            (Link, Chain(Chain(None))),
+            (Model, model),
+            (Models, [model, [model]]),
+        ):
+            data_type = DataType(kind)
+            self.assertEqual(data_type.from_json(data_type.to_json(value)), value)
+
+    def test_an_alias_that_refers_to_itself_is_refused_with_a_way_on(self):
+        for kind in Json, list[Json], WithJson, Nested[int], Itself:
+            with self.assertRaisesRegex(InvalidType, "refers to itself.*use a dataclass"):
+                DataType(kind)
+
+    def test_an_undefined_type_is_named_at_the_declaration(self):
+        for kind in Missing, WithUnknown, ModelWithUnknown, list[ModelWithUnknown], WithTypo:
+            with self.assertRaisesRegex(InvalidType, "as data_type: .*'(Unknown|Typo)'"):
+                DataType(kind)
+
+
+class FunctionTests(SynchronousTestCase):
+    def setUp(self):
+        self.enterContext(fresh_node())
+        self.client = self.enterContext(Client())
+
+    def test_a_locked_function_can_name_an_undefined_type(self):
+        @self.client.locked("account/{account}")
+        def pay[T: Unknown](account: int, amount: Unknown[T]) -> Unknown:
+            return amount
+
+        self.assertEqual(pay(1, 2), 2)
+
+    def test_a_callback_can_name_an_undefined_type(self):
+        def gave_up(run: Unknown, error: str): ...
+
+        self.client.timers("mails").start(print, on_give_up=gave_up)
+
+    def test_declared_jobs_can_name_an_undefined_type_and_are_still_checked(self):
+        database = Database(self.client, sessionmaker(), MetaData())
+        timers = database.timers("mails")
+
+        def one(first: Unknown): ...
+        def two(first: Unknown, second: Unknown): ...
+
+        with self.assertRaisesRegex(TypeError, "two arguments"):
+            timers.handler(one)
+        timers.handler(two)
+        timers.expected(one)
+        database.assignments("feeds").handler(one)
+        database.schedule(every=60)(two)
