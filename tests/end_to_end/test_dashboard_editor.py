@@ -6,6 +6,8 @@ import treq
 
 from tests.end_to_end.browsing import DESKTOP, PHONE, BrowserTestCase
 from tests.selection import slow
+from uring.client import put_op
+from uring.core.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 
 WRITES = "POST /txn"
 LOSE_NEXT_REPLY = """(reply) => {
@@ -23,6 +25,24 @@ LOST_REPLIES = (
     """() => new Response("<h1>Bad Gateway</h1>", {status: 502})""",
     """() => Promise.reject(new TypeError("Failed to fetch"))""",
 )
+REPLACE_ITEMS = """(isWanted) => {
+  const send = fetch;
+  window.fetch = async (path, options) => {
+    const response = await send(path, options);
+    if (!path.startsWith("/kv?") || !isWanted(path)) return response;
+    const page = await response.json();
+    const items = page.items.map(({ key }) => ({ key, value: `other ${key}`, revision: 1 }));
+    return Response.json({ ...page, items });
+  };
+}"""
+FILL = """(id, size) => {
+  const field = document.getElementById(id);
+  field.style.display = "none"; // the layout of so much text takes seconds
+  field.value = "x".repeat(size);
+  field.dispatchEvent(new Event("input"));
+  field.form.requestSubmit();
+  if (id === "key") field.style.display = "";
+}"""
 IS_IN_SIGHT = """["key", "save"].every((id) => {
   const { top, bottom } = document.getElementById(id).getBoundingClientRect();
   return top >= 0 && bottom <= innerHeight + 1;
@@ -123,16 +143,110 @@ class EditorTests(BrowserTestCase):
         self.assertEqual(await page.evaluate("delayedReplies"), 1)
         self.assertTrue(await self.is_hidden(page, "conflict"))
 
-    async def test_text_that_is_typed_during_a_save_stays(self):
+    async def test_text_that_is_typed_during_a_save_stays_and_is_marked_as_unsaved(self):
         page = await self.start()
         await self.delay_replies(page, WRITES)
         await self.save("first")
-        await self.enter("#value", "second")
+        await self.save("second")
         await page.evaluate("releaseReplies()")
-        await self.until_in(page, "#outcome", "saved at")
+        await self.until_in(page, "#outcome.warn", "unsaved changes")
         await self.assertShows("a", "second")
+        await page.click("#save")
+        await self.until_in(page, "#outcome", "saved at")
+        self.assertEqual(await self.keys.get("a"), "second")
         await self.enter("#value", "third")
+        self.assertEqual(await self.until_in(page, "#outcome"), "unsaved changes")
+
+    async def test_a_conflict_follows_its_key(self):
+        page = await self.start()
+        await self.enter("#value", "mine")
+        for value in "second", "third":
+            await self.keys.put("a", value)
+            await self.until_in(page, "#conflict", value)
+        await self.keys.delete("a")
+        await self.until_in(page, "#conflict", "Somebody else has deleted")
+        await self.keys.put("a", "fourth")
+        await self.until_in(page, "#conflict", "Somebody else has changed", "fourth")
+        await page.click("#keep")
+        await self.until_in(page, "#outcome", "saved at")
+        self.assertEqual(await self.keys.get("a"), "mine")
+
+    async def test_a_deleted_key_is_shown_when_it_is_created_again(self):
+        page = await self.start()
+        await self.keys.delete("a")
+        await self.until_in(page, "#outcome", "somebody has deleted it")
+        await self.keys.put("a", "again")
+        await page.until("document.getElementById('value').value === 'again'")
         self.assertEqual(await self.until_in(page, "#outcome"), "")
+
+    async def test_a_key_of_a_replaced_cluster_is_shown_despite_its_lower_revision(self):
+        page = await self.start()
+        await self.choose(page, "b")
+        await page.evaluate(f"({REPLACE_ITEMS})(() => true)")
+        await page.until("document.getElementById('value').value === 'other b'")
+        await self.until_in(page, "#keys", "other a")
+        await self.choose(page, "a")
+        await self.assertShows("a", "other a")
+
+    async def test_a_stale_read_does_not_replace_the_value(self):
+        page = await self.start()
+        await page.evaluate(f"({REPLACE_ITEMS})((path) => path.includes('consistency=stale'))")
+        await self.choose(page, "a")
+        await self.until_in(page, "#keys", "other a")
+        await self.assertShows("a", "of a")
+
+    async def test_a_key_or_value_that_is_too_large_gets_its_size_and_limit(self):
+        page = await self.start()
+        await page.click("#new")
+        for name, limit in ("key", KEY_BYTES_MAX), ("value", VALUE_BYTES_MAX):
+            await self.enter("#key", "c")
+            await page.evaluate(f"({FILL})('{name}', {limit + 1})")
+            text = f"not saved: the {name} has {limit + 1:,} bytes, and the limit is {limit:,}"
+            await self.until_in(page, "#outcome", text)
+
+    async def test_the_editor_keeps_the_focus_when_a_button_disappears(self):
+        page = await self.start()
+        for button in "#take", "#keep", "#discard", "#remove":
+            await self.enter("#value", f"before {button}")
+            if button in ("#take", "#keep"):
+                await self.keys.put("a", f"theirs {button}")
+            for _ in range(2 if button == "#remove" else 1):
+                await page.click(button)
+            await page.until(f"!document.querySelector('{button}').checkVisibility()")
+            self.assertEqual(await page.evaluate("document.activeElement.id"), "edit", button)
+            await page.until("document.getElementById('outcome').innerText !== 'saving'")
+
+    async def test_the_keyboard_leads_from_a_row_to_its_value_and_back(self):
+        page = await self.start()
+        await page.evaluate("document.querySelector('#keys [title=a]').focus()")
+        await page.press_enter()
+        await self.press(page, "Tab", "Tab")
+        self.assertEqual(await page.evaluate("document.activeElement.id"), "value")
+        await self.press(page, "Escape")
+        self.assertEqual(await page.evaluate("document.activeElement.title"), "a")
+
+    async def test_a_folder_that_cannot_be_read_shows_no_other_entries(self):
+        page = await self.start()
+        await self.keys.put("folder/c", "")
+        await self.until_in(page, "#keys", "folder/")
+        await self.servers[0].die()
+        await self.choose(page, "folder/")
+        self.assertEqual(await self.until_in(page, "#keys"), "")
+        await self.until_in(page, "#keys-note", "They cannot be read now")
+        self.assertEqual(await self.until_in(page, "#keys"), "")
+
+    async def test_clicks_before_the_next_page_has_arrived_turn_one_page(self):
+        page = await self.start()
+        await self.keys.txn(then=[put_op(f"key-{number:03}", "") for number in range(110)])
+        await page.until("!document.getElementById('more').hidden")
+        await self.delay_replies(page, "GET /kv")
+        await self.double_click("#more")
+        await page.click("#more")
+        await page.evaluate("releaseReplies()")
+        await self.until_in(page, "#keys", "key-048")
+        await page.click("#back")
+        await self.until_in(page, "#keys", "key-000")
+        self.assertEqual(await page.evaluate("document.activeElement.id"), "more")
 
     async def test_a_lost_reply_is_an_unknown_outcome_until_the_write_is_seen(self):
         page = await self.start()
@@ -180,6 +294,7 @@ class EditorTests(BrowserTestCase):
         await self.assertShows("c", "of c")
         await self.choose(page, "a")
         await self.assertShows("a", "unsaved")
+        self.assertEqual(await self.until_in(page, "#outcome"), "unsaved changes")
         await page.click("#discard")
         await self.assertShows("a", "of a")
 

@@ -111,7 +111,8 @@ function lasting(findings) {
 function drawAll([status, cluster, { findings }, timeline]) {
   write("name", status.cluster_name ?? "uring");
   document.title = status.cluster_name ?? "uring";
-  write("node", status.engine ? "the data is in etcd" : `seen by node ${status.id} (${roleText(status.role)})`);
+  const leader = status.leader && status.leader !== status.id ? ` · the leader is node ${status.leader}` : "";
+  write("node", status.engine ? "the data is in etcd" : `seen by node ${status.id} (${roleText(status.role)})${leader}`);
   $("node").title = status.unavailable ?? "";
   write("footer", `uring ${status.version} · ${status.cluster ? `cluster ${status.cluster.slice(0, 8)}` : "no cluster"} · revision ${status.revision}`);
   document.body.classList.toggle("stranger", !status.cluster); // a node without a cluster has nothing else to show

@@ -2,7 +2,7 @@
 
 import { capital, counted } from "./formats.js";
 import { $, button, element, icon, update, write } from "./page.js";
-import { hasUncheckedPanels } from "./panels.js";
+import { hasLoadingPanels, hasUncheckedPanels } from "./panels.js";
 import { showNextProblem } from "./problems.js";
 
 const URGENT = new Set(["no-quorum", "no-leader", "not-a-member", "wiped-member", "wrong-cluster", "wrong-disk", "id-taken", "unreachable"]);
@@ -86,7 +86,8 @@ export function drawHealth(problemsOfPanels, obstacle) {
   const [kind, sign, text] = urgent ? ["bad", "bad", capital(urgent.title)]
     : obstacle ? ["warn", "warn", capital(obstacle)]
       : count ? ["warn", "warn", counted(count, "problem")]
-        : hasUncheckedPanels() ? ["warn", "warn", "Not fully checked"] : ["good", "ok", "Healthy"];
+        : hasLoadingPanels() ? ["muted", "clock", "Connecting"]
+          : hasUncheckedPanels() ? ["warn", "warn", "Not fully checked"] : ["good", "ok", "Healthy"];
   if ($("health").textContent === text) return;
   write("health", "", `pill ${kind}`);
   $("health").append(icon(sign), count ? button(null, showNextProblem, text) : text);

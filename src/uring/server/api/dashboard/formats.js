@@ -25,7 +25,7 @@ export function listed(names, most = 3) {
 // An unnamed worker's name defaults to its lease ID, which means nothing to a user. Show host:pid instead.
 export function workerLabel({ id, name, host, pid }) {
   const isUnnamed = id === undefined ? /^\d+$/.test(name) : name === `${id}`;
-  return isUnnamed && host ? `${host}:${pid}` : name;
+  return isUnnamed && host && pid ? `${host}:${pid}` : name;
 }
 
 export function bytes(value) {

@@ -3,10 +3,27 @@
 //
 // The key's name is never in a URL's path, because browsers resolve the names "." and ".." there.
 
-import { moment } from "./formats.js";
-import { accepted, ask, isOutcomeUnknown, read, stringify } from "./requests.js";
+import { moment, whole } from "./formats.js";
+import { accepted, ask, isOutcomeUnknown, look, stringify } from "./requests.js";
+
+const KEY_BYTES_MAX = 4096, VALUE_BYTES_MAX = 1.5 * 2 ** 20;
 
 export const absent = (key) => ({ key, value: "", revision: 0 });
+const isSame = (one, other) => one.revision === other.revision && stringify(one.value) === stringify(other.value);
+
+async function readItem(key, get) {
+  const [first] = accepted(await get(`/kv?${new URLSearchParams({ prefix: key, limit: 1 })}`)).items;
+  return first?.key === key ? first : absent(key);
+}
+
+// The node's own text for a limit names the request's parts, which mean nothing to the editor's user.
+function explain(error, { key, value }) {
+  const size = (text) => new Blob([text]).size;
+  if (![400, 413].includes(error.status)) return error.message;
+  if (size(key) > KEY_BYTES_MAX) return `the key has ${whole(size(key))} bytes, and the limit is ${whole(KEY_BYTES_MAX)}`;
+  if (size(value) > VALUE_BYTES_MAX) return `the value has ${whole(size(value))} bytes, and the limit is ${whole(VALUE_BYTES_MAX)}`;
+  return error.status === 413 ? `the value is too large to send (${error.message})` : error.message;
+}
 
 // Stores the value, or deletes the key if it is null. Returns whether that happened, and the key's current item.
 async function send({ revision, lease }, { key, value }) {
@@ -24,8 +41,9 @@ export class Draft {
   name;
   text; // the value as a textarea shows it, with line endings normalized to "\n"
   conflict; // null, or { now, isDeletion }: someone else's item, and what it has prevented
-  outcome; // [text, class]
+  outcome; // [text, class] of the latest write, or of someone else's deletion
   isSaving = false;
+  #wasStored = false; // whether the key has existed, in which case it is still followed after a deletion
   #savedText;
   #lineEnd;
   #unconfirmed; // the writes whose outcome is unknown
@@ -40,10 +58,21 @@ export class Draft {
     this.text = this.#savedText = value.replace(/\r\n?/g, "\n");
     this.#lineEnd = value.includes("\r\n") ? "\r\n" : "\n";
     this.#unconfirmed = [];
+    this.#wasStored ||= item.revision > 0;
   }
 
   get isChanged() {
     return this.text !== this.#savedText;
+  }
+
+  // Returns [text, class]. An earlier success says nothing about text that was typed since.
+  get status() {
+    return this.isChanged && !this.isSaving && this.outcome[1] !== "bad" ? ["unsaved changes", "warn"] : this.outcome;
+  }
+
+  // Whether the draft has anything that reading the key again would not bring back.
+  get isWorthKeeping() {
+    return this.isChanged || this.isSaving || this.outcome[1] === "bad";
   }
 
   get isEditable() {
@@ -54,20 +83,22 @@ export class Draft {
     return text.replaceAll("\n", this.#lineEnd);
   }
 
-  // Reads the key, in case someone has changed it.
+  // Reads the key, in case someone has changed it. Revisions can't tell a stale read from a replaced cluster,
+  // so a linearizable read confirms each difference.
   async follow() {
-    const { item, name: key } = this;
-    if (!item.revision && !this.#unconfirmed.length) return;
-    const [first] = (await read(`/kv?${new URLSearchParams({ prefix: key, limit: 1 })}`)).items;
-    if (this.item === item && this.name === key) this.notice(first?.key === key ? first : absent(key));
+    const { item, name: key, conflict } = this, known = conflict?.now ?? item;
+    if (!(this.#wasStored && key === item.key) && !conflict && !this.#unconfirmed.length) return;
+    if (isSame(await readItem(key, look), known)) return;
+    const now = await readItem(key, ask);
+    if (this.item === item && this.name === key && this.conflict === conflict && !this.isSaving && !isSame(now, known)) this.#notice(now);
   }
 
-  // Loads a newer item, or shows it as a conflict if there are unsaved edits.
-  notice(now) {
-    if (this.isSaving || this.conflict || !(now.revision ? now.revision > this.item.revision : this.item.revision)) return;
+  // Loads another item, or shows it as a conflict if there are unsaved edits.
+  #notice(now) {
     const own = this.#unconfirmedWriteOf(now);
     if (own) this.#confirm(own, now);
-    else if (this.isChanged) this.conflict = { now, isDeletion: false };
+    else if (isSame(now, this.item)) this.conflict = null;
+    else if (this.isChanged || (this.conflict && now.revision)) this.conflict = { now, isDeletion: Boolean(now.revision && this.conflict?.isDeletion) };
     else {
       this.load(now);
       if (!now.revision) this.outcome = ["somebody has deleted it", "warn"];
@@ -98,7 +129,7 @@ export class Draft {
       else Object.assign(this, { conflict: { now, isDeletion }, outcome: [undone, "bad"] });
     } catch (error) {
       if (isOutcomeUnknown(error)) this.#unconfirmed.push(write);
-      this.outcome = [`${isOutcomeUnknown(error) ? "the outcome is unknown" : undone}: ${error.message}`, "bad"];
+      this.outcome = [`${isOutcomeUnknown(error) ? "the outcome is unknown" : undone}: ${explain(error, write)}`, "bad"];
     } finally {
       this.isSaving = false;
     }

@@ -3,7 +3,7 @@
 import { tell } from "./actions.js";
 import { shortened, shown } from "./formats.js";
 import { absent, Draft } from "./key_drafts.js";
-import { $, write } from "./page.js";
+import { $, onSingleClick, write } from "./page.js";
 
 const ASKING_MS = 4000;
 const drafts = new Set();
@@ -34,7 +34,8 @@ function drawConflict({ item, conflict }) {
 }
 
 function draw() {
-  const { item, name, text, isSaving, isEditable, isChanged, outcome } = opened;
+  const { item, name, text, isSaving, isEditable, isChanged, status } = opened;
+  const focused = document.activeElement;
   $("edit").hidden = false;
   $("no-key").hidden = true;
   if ($("key").value !== name) $("key").value = name;
@@ -45,8 +46,9 @@ function draw() {
   $("discard").hidden = !isChanged || isSaving;
   write("remove", asking ? "Really delete?" : "Delete", asking ? "bad" : "");
   write("about", about(opened));
-  write("outcome", ...outcome);
+  write("outcome", ...status);
   drawConflict(opened);
+  if ($("edit").contains(focused) && (focused.disabled || focused.closest("[hidden]"))) $("edit").focus({ preventScroll: true });
 }
 
 function stopAsking() {
@@ -57,6 +59,7 @@ function stopAsking() {
 
 function show(draft) {
   opened = draft;
+  for (const each of drafts) if (!each.isWorthKeeping) drafts.delete(each);
   drafts.add(draft);
   stopAsking();
   $("edit").scrollIntoView({ block: "nearest" });
@@ -64,10 +67,10 @@ function show(draft) {
 
 const newestDraft = (isWanted) => [...drafts].findLast(isWanted);
 
+// The form gets the focus, and not its value, because that would open a phone's keyboard.
 export function openKey(item) {
-  const draft = newestDraft((each) => each.item.revision && each.name === item.key) ?? new Draft(item);
-  draft.notice(item);
-  show(draft);
+  show(newestDraft((each) => each.item.revision && each.name === item.key) ?? new Draft(item));
+  $("edit").focus({ preventScroll: true });
 }
 
 export function openNewKey(folder) {
@@ -87,7 +90,7 @@ async function store(isDeletion, expected) {
   const stored = draft.store(isDeletion, expected);
   stopAsking();
   await stored;
-  const [text, kind] = draft.outcome;
+  const [text, kind] = draft.status;
   if (draft === opened) draw();
   else tell(kind, `${shortened(draft.name)}: ${text}`);
   onStored();
@@ -104,18 +107,9 @@ function load(item) {
   draw();
 }
 
-// A double click or a held key must not answer the question that it has caused.
-function onSingleClick(id, act) {
-  $(id).addEventListener("click", ({ detail }) => detail > 1 || act());
-  $(id).addEventListener("keydown", (event) => event.repeat && event.key === "Enter" && event.preventDefault());
-}
-
 $("key").addEventListener("input", () => { Object.assign(opened, { name: $("key").value, conflict: null }); draw(); });
-$("value").addEventListener("input", () => {
-  opened.text = $("value").value;
-  if (opened.outcome[1] === "good") opened.outcome = ["", ""]; // "saved" is not about this text
-  draw();
-});
+$("value").addEventListener("input", () => { opened.text = $("value").value; draw(); });
+$("edit").addEventListener("keydown", ({ key }) => key === "Escape" && ($("keys").querySelector("[aria-current]") ?? $("prefix")).focus());
 $("edit").addEventListener("submit", (event) => { event.preventDefault(); store(false); });
 onSingleClick("remove", remove);
 onSingleClick("keep", () => store(opened.conflict.isDeletion, opened.conflict.now));

@@ -2,13 +2,17 @@
 
 import { keyText, shown } from "./formats.js";
 import { followOpenedKey, openedKey, openKey, openNewKey, whenStored } from "./key_editor.js";
-import { $, button, element, empty, having, icon, update } from "./page.js";
+import { $, button, element, empty, having, icon, onSingleClick, update } from "./page.js";
 import { Panel } from "./panels.js";
 import { read, rights } from "./requests.js";
 
 const PAGE = 50;
 let folder = "";
 let cursors = [""]; // the cursors of the current page and all earlier pages
+
+// Identifies the wanted page, so that the entries of an earlier one are never shown in its place.
+const question = () => JSON.stringify([folder, $("prefix").value, cursors]);
+const currentPage = () => panel.data?.asked === question() ? panel.data : null;
 
 function drawPath() {
   const parts = folder.split("/").slice(0, -1);
@@ -46,25 +50,28 @@ function drawEntries({ items, folders = [], parent }) {
 }
 
 async function readPage() {
-  const parent = folder, prefix = folder + $("prefix").value, roots = rights.prefixes;
-  if (roots.length && !roots.some((root) => prefix.startsWith(root))) return { items: [], folders: roots, parent, prefix };
+  const asked = question(), parent = folder, prefix = folder + $("prefix").value, roots = rights.prefixes;
+  if (roots.length && !roots.some((root) => prefix.startsWith(root))) return { items: [], folders: roots, asked, parent, prefix };
   const query = new URLSearchParams({ prefix, delimiter: "/", limit: PAGE, cursor: cursors.at(-1) });
   const page = await read(`/kv?${query}`);
   await followOpenedKey();
-  return { ...page, parent, prefix };
+  return { ...page, asked, parent, prefix };
 }
 
-function draw(page) {
+function draw() {
+  const page = currentPage(), focused = document.activeElement, isLoading = !page && !panel.error;
+  $("keys").style.minHeight = isLoading ? `${$("keys").offsetHeight}px` : ""; // keeps the buttons in their place
   drawEntries(page ?? { items: [] });
   const isEmpty = !$("keys").childElementCount;
   empty("keys-note", !page ? panel.absence : !isEmpty ? "" : page.prefix ? `No key begins with ${page.prefix}` : "There are no keys yet.");
+  if (isLoading) return;
   $("more").hidden = !page?.cursor;
-  $("more").dataset.cursor = page?.cursor ?? "";
   $("back").hidden = cursors.length < 2;
+  if (focused?.hidden) ([$("more"), $("back")].find((each) => !each.hidden) ?? $("prefix")).focus({ preventScroll: true });
 }
 
 const panel = new Panel("key-card", 5000, readPage, draw);
-const list = () => panel.refresh();
+const list = () => { panel.redraw(); panel.refresh(); };
 export const keysChanged = () => panel.hurry();
 
 function edit(item) {
@@ -74,8 +81,8 @@ function edit(item) {
 
 $("search").addEventListener("submit", (event) => event.preventDefault());
 $("prefix").addEventListener("input", () => { cursors = [""]; list(); });
-$("more").addEventListener("click", () => { cursors.push($("more").dataset.cursor); list(); });
-$("back").addEventListener("click", () => { cursors.pop(); list(); });
+onSingleClick("more", () => { if (currentPage()?.cursor) cursors.push(currentPage().cursor); list(); });
+onSingleClick("back", () => { if (cursors.length > 1) cursors.pop(); list(); });
 $("new").addEventListener("click", () => { openNewKey(folder); list(); });
 whenStored(list);
 drawPath();

@@ -100,6 +100,12 @@ export function write(id, text, kind) {
   if (kind !== undefined && $(id).className !== kind) $(id).className = kind;
 }
 
+// A double click or a held key must not act on what its first click has brought up.
+export function onSingleClick(id, act) {
+  $(id).addEventListener("click", ({ detail }) => detail > 1 || act());
+  $(id).addEventListener("keydown", (event) => event.repeat && event.key === "Enter" && event.preventDefault());
+}
+
 // Shows an empty-state message, or hides it if text is "".
 export function empty(id, text) {
   write(id, text);

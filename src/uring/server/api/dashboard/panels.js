@@ -49,6 +49,11 @@ export class Panel {
     this.#views.push([$(id), draw]);
   }
 
+  // Whether its first read is still to end.
+  get isLoading() {
+    return !this.#readAt && !this.error;
+  }
+
   // The placeholder text to show while there is no data.
   get absence() {
     if (this.error?.status === 403) return "This token does not give access to them.";
@@ -114,6 +119,8 @@ export class Panel {
 }
 
 export const problemsOfPanels = () => panels.reduce((sum, panel) => sum + panel.problems, 0);
+
+export const hasLoadingPanels = () => panels.some((panel) => panel.isLoading);
 
 // Whether a panel was refused, has failed, or has left something out, so that it may hide problems.
 export const hasUncheckedPanels = () => panels.some((panel) => panel.data ? panel.data.isIncomplete : panel.error);

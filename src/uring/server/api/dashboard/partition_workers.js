@@ -16,9 +16,9 @@ const ORDERS = {
 };
 
 export function processText(worker, now) {
-  if (worker.host === null) return "unknown process";
-  const uptime = `up ${duration(now - worker.started_at)}`;
-  return workerLabel(worker) === worker.name ? `${worker.host} · pid ${worker.pid} · ${uptime}` : uptime;
+  const { host, pid, started_at: started } = worker, isNamed = workerLabel(worker) === worker.name;
+  const parts = [isNamed && host, isNamed && pid && `pid ${pid}`, started && `up ${duration(now - started)}`];
+  return parts.filter(Boolean).join(" · ") || (isNamed ? "unknown process" : "");
 }
 
 export class WorkerTable {
