@@ -25,7 +25,9 @@ class LateChangeTests(HarnessClusterTestCase):
         self.call = Call("call", self.leader.engine.stamp())
 
     def run_at(self, node_id, task, call=None):
-        running = Deferred.fromCoroutine(run_once(self.harnesses[node_id].node.engine, task, call))
+        engine = self.harnesses[node_id].node.engine
+        key, stamp = (call.key, call.stamp) if call else (None, None)
+        running = Deferred.fromCoroutine(run_once(engine, task, key, stamp))
         self.pass_time(2)
         return running
 
@@ -77,7 +79,9 @@ class LateChangeTests(HarnessClusterTestCase):
         )
         self.successResultOf(self.run_at(2, RemoveToken(first), self.call))
         self.failureResultOf(self.run_at(3, RemoveToken(second), self.call), IdempotencyKeyReused)
-        self.failureResultOf(self.run_at(3, RemoveToken(first), self.call), NotFound)
+        self.assertEqual(
+            self.successResultOf(self.run_at(3, RemoveToken(first), self.call))[0], 200
+        )
         transfer = self.run_at(3, members.TransferLeader(2), self.call)
         self.failureResultOf(transfer, IdempotencyKeyReused)
 

@@ -16,7 +16,7 @@ from uring.core.auth.tokens import Access
 from uring.core.engine.callbacks import Check, Done, one_by_one
 from uring.core.engine.interface import Position
 from uring.core.engine.metrics import Measures
-from uring.core.keyspace import idempotency
+from uring.core.keyspace import idempotency, leases
 from uring.core.keyspace.commands import Command, Query
 from uring.core.keyspace.entry_encoding import Proposal, encode
 from uring.core.keyspace.keys import auth_revision
@@ -315,6 +315,9 @@ class FakeEngine:
     def peek(self, query: Any) -> Any:
         return self.state_machine.query(self.state, query).items
 
+    def peek_lease(self, lease: int, limit: int) -> list[bytes]:
+        return leases.keys_if_several(self.state, lease, limit)
+
     def follow_members(self, on_change) -> None:
         """The members of this engine never change by themselves."""
 
@@ -342,6 +345,8 @@ class FakeEngine:
         if node_id not in self.known:
             if address is None:
                 return fail(Conflict("the address is not known"))
+            if self._is_late(call):
+                return fail(Conflict("an earlier attempt was answered"))
             self.known[node_id] = address
         return succeed(None)
 
@@ -352,6 +357,8 @@ class FakeEngine:
             return fail(NotFound(f"node {node_id} is not a member of this cluster"))
         if len(self.known) == 1 and not force:
             return fail(Conflict("the only voter of a cluster cannot be removed"))
+        if self._is_late(call):
+            return fail(Conflict("an earlier attempt was answered"))
         del self.known[node_id]
         return succeed(None)
 
@@ -360,8 +367,13 @@ class FakeEngine:
             return fail(self.error)
         if node_id not in self.known:
             return fail(NotFound(f"node {node_id} is not a voter of this cluster"))
+        if node_id != self.leader and self._is_late(call):
+            return fail(Conflict("an earlier attempt was answered"))
         self.leader = node_id
         return succeed(None)
+
+    def _is_late(self, call: Any) -> bool:
+        return call is not None and self.is_finished(call)
 
     def watch(self, watch: Watch, sink: Sink) -> Subscription:
         if self.stopping or not self.access.is_current:

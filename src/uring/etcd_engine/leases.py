@@ -15,7 +15,7 @@ from uring.core.etcd_protocol import messages as m
 from uring.core.etcd_protocol.messages import signed, unsigned
 from uring.core.keyspace.commands import GetLeases, Grant, Lease, LeaseHolder, LeaseHolders, Range
 from uring.core.keyspace.keys import after
-from uring.core.keyspace.limits import LEASE_KEYS_SHOWN
+from uring.core.keyspace.limits import LEASE_KEYS_MAX, LEASE_KEYS_SHOWN
 from uring.core.keyspace.records import CLIENT, SYSTEM
 from uring.core.recipes.locks import new_lease_id
 from uring.errors import Unavailable, UringError
@@ -130,12 +130,16 @@ class Leases:
         self._known.pop(lease, None)
         return Lease(lease, ttl_ms, False, revision=self._cluster.header.revision)
 
-    async def read(self, lease: int) -> tuple[Lease, list[bytes]]:
-        """Return a lease and the names of its keys."""
+    async def read(
+        self, lease: int, limit: int = LEASE_KEYS_MAX, is_caught_up: bool = False
+    ) -> tuple[Lease, list[bytes]]:
+        """Return a lease and the names of its keys.  With a ``limit`` of 0, they may be omitted."""
         # etcd looks up leases in the member's memory, which may be out of date.  A linearizable
         # read first makes the member catch up.
-        await self._cluster.catch_up()
-        return await self._read(lease)
+        if not is_caught_up:
+            await self._cluster.catch_up()
+        # Only its keys show whether an unknown lease is uring's.
+        return await self._read(lease, with_keys=bool(limit) or lease not in self._known)
 
     async def page(self, query: GetLeases, permit: Permit) -> LeaseHolders:
         await self._cluster.catch_up()
@@ -182,10 +186,10 @@ class Leases:
                 start = page.items[-1].name + b"\0" if page.more else b""
         return ids
 
-    async def _read(self, lease: int) -> tuple[Lease, list[bytes]]:
+    async def _read(self, lease: int, with_keys: bool = True) -> tuple[Lease, list[bytes]]:
         names = self._cluster.names
         missing = (Lease(lease, 0, False), list[bytes]())
-        request = m.LeaseTimeToLiveRequest(ID=signed(lease), keys=True)
+        request = m.LeaseTimeToLiveRequest(ID=signed(lease), keys=with_keys)
         try:
             found = await self._cluster.channel.call(methods.TIME_TO_LIVE, request)
         except Refusal as refusal:

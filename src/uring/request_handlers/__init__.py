@@ -31,10 +31,14 @@ would belong in ``kv.py``::
             _, result = await update(engine, Range(name), change)
             return 200, result.revision, None
 
+        async def retried(self, engine: Engine) -> Outcome:
+            return 200, None, None  # an earlier attempt has appended the text
+
 The required permission is derived from the transaction's keys.  If a command needs only one
 transaction or query, subclass the faster ``Write`` or ``Read`` instead.  Give the class a
 docstring, add it to ``COMMANDS`` at the end of the file, document it in
-docs/reference/websocket.md, and test it in tests/server/api/test_session.py.
+docs/reference/websocket.md, test it in tests/server/api/test_session.py, and give it a case in
+tests/server/api/retry_cases.py.
 
 To offer the command over REST, add a route that passes it to ``self.run``, as in
 ``server/api/rest/multi_key.py``.  Document the route in docs/reference/rest.md and in

@@ -12,6 +12,7 @@ from msgspec import Meta, Struct
 
 from uring.core.engine.interface import Engine
 from uring.core.keyspace.commands import Command, Query
+from uring.core.keyspace.idempotency import RESULT_UNKNOWN
 from uring.core.keyspace.limits import (
     KEY_BYTES_MAX,
     LEASE_TTL_MS_MAX,
@@ -19,7 +20,7 @@ from uring.core.keyspace.limits import (
     ONCE_KEY_BYTES_MAX,
     VALUE_BYTES_MAX,
 )
-from uring.errors import NotFound, UringError
+from uring.errors import NotFound, OutcomeUnknown, UringError
 
 _INT64_MAX = (1 << 63) - 1
 PAGE_MAX = 1000
@@ -54,6 +55,10 @@ class Write(Arguments, frozen=True):
 
     def request(self) -> Command:
         raise NotImplementedError
+
+    def request_for(self, engine: Engine) -> Command:
+        """Return the command to submit to ``engine``."""
+        return self.request()
 
     def outcome(self, result: Any) -> Outcome:
         """Convert the engine's successful ``result`` to an outcome."""
@@ -112,3 +117,11 @@ class ReadingTask(Task, frozen=True):
 
 class ChangingTask(Task, frozen=True):
     """A task that writes.  Run it with ``idempotent_tasks.run_once`` to make retries safe."""
+
+    async def retried(self, engine: Engine) -> Outcome | None:
+        """Return the outcome of a retry whose earlier attempt has already taken effect.
+
+        The outcome must not report any work, because the retry does none, and the data may have
+        changed in between.  Return None to reject the retry with a conflict.
+        """
+        raise OutcomeUnknown(RESULT_UNKNOWN.reason)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Any
 
 from uring.core.engine.interface import Engine
@@ -16,7 +15,7 @@ from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
 from uring.request_handlers.kv import Repeatable
 from uring.request_handlers.named_sets import read_keys
-from uring.request_handlers.partitions import GetPartitions
+from uring.request_handlers.partitions import read_view_for_key
 from uring.request_handlers.recipe_transactions import as_command
 
 
@@ -69,9 +68,7 @@ class GetAssignment(ReadingTask, frozen=True):
             raise _no_item(self.name, self.item)
         record = ItemRecord.decode(stored.value)
         failure = Failure.of(error)
-        workers: Any = None
-        with suppress(NotFound):
-            _, workers, _ = await GetPartitions(keys.partitions).run(engine, is_stale)
+        workers = await read_view_for_key(engine, keys.partitions, self.item, is_stale)
         view = {
             "name": self.item,
             "data": record and record.data,

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any, TypeAlias
 
+from uring.core.engine.interface import Engine
 from uring.core.keyspace.commands import (
     Call,
     Compare,
@@ -21,7 +22,7 @@ from uring.core.keyspace.commands import (
 )
 from uring.core.keyspace.limits import ONCE_KEY_BYTES_MAX
 from uring.core.keyspace.records import KeyValue
-from uring.errors import BadRequest, PreconditionFailed
+from uring.errors import BadRequest, NotSupported, PreconditionFailed
 
 Condition: TypeAlias = tuple[Operator, int]
 """A precondition on a key's revision, as (operator, number).  A missing key has revision 0."""
@@ -39,29 +40,38 @@ def repeatable(command: Any, idempotency_key: str | None, stamp: int | None = No
     """Wrap ``command`` so that it is applied only once per idempotency key.
 
     ``stamp`` is a counter value that the client got from the cluster, and shows the request's age.
-    Without a stamp, only puts, deletes and transactions are deduplicated, and lease commands are
-    not.
+    A lease command must have one; see :func:`call_on`.
     """
-    call = call_of(idempotency_key, stamp)
-    if call is not None:
-        return Stamped(call.key, command, call.stamp)
-    if idempotency_key and isinstance(command, Put | DeleteRange | Txn):
-        return Once(idempotency_key, command)
-    return command
-
-
-def call_of(idempotency_key: str | None, stamp: int | None) -> Call | None:
-    """Return the Call that identifies a request across retries, or None if it has no stamp.
-
-    Raises BadRequest if there is a stamp but no valid idempotency key.
-    """
+    check_key(idempotency_key, stamp)
+    if idempotency_key is None:
+        return command
     if stamp is None:
-        return None
-    if not idempotency_key or len(idempotency_key.encode()) > ONCE_KEY_BYTES_MAX:
-        raise BadRequest(
-            f"a request with a stamp needs an idempotency key of 1 to {ONCE_KEY_BYTES_MAX} bytes"
+        return Once(idempotency_key, command)
+    return Stamped(idempotency_key, command, stamp)
+
+
+def check_key(idempotency_key: str | None, stamp: int | None) -> None:
+    """Raise BadRequest if the key is invalid, or if there is a stamp without a key."""
+    if idempotency_key is None:
+        if stamp is not None:
+            raise BadRequest("a request with a stamp needs an idempotency key")
+    elif not 0 < len(idempotency_key.encode()) <= ONCE_KEY_BYTES_MAX:
+        raise BadRequest(f"an idempotency key must have 1 to {ONCE_KEY_BYTES_MAX} bytes")
+
+
+def call_on(engine: Engine, idempotency_key: str, stamp: int | None) -> Call:
+    """Return the Call that identifies a request across its retries.
+
+    A request without a stamp gets the current one, so it counts as new unless its key is known.
+    Raises NotSupported on etcd, which can deduplicate only a single write of keys.
+    """
+    current = engine.stamp()
+    if current is None:
+        raise NotSupported(
+            "on etcd, only a put, a delete, a compare-and-swap or a transaction can have an "
+            "idempotency key; send this request without one, and check its effect before a retry"
         )
-    return Call(idempotency_key, stamp)
+    return Call(idempotency_key, stamp or current)
 
 
 def failure(found: KeyValue | None) -> tuple[PreconditionFailed, int]:

@@ -6,6 +6,9 @@ transaction, so a retry may send different commands than the first attempt did. 
 therefore wrapped in a :class:`~uring.core.keyspace.commands.Step`, and the first step that succeeds
 finishes the call.
 
+The steps of a later attempt are skipped.  Such an attempt must not report the work that it has
+planned, so it is aborted, and the task's ``retried`` method provides the reply instead.
+
 A step's idempotency record does not say which request it belongs to.  On its own, it cannot detect
 a client that reuses an idempotency key for a different request.  A task therefore first *claims*
 its idempotency key by storing a second record, which holds a digest of the request.
@@ -24,8 +27,16 @@ from twisted.internet.defer import Deferred
 from uring.core.engine.callbacks import Check, Done
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import write
-from uring.core.keyspace.commands import Call, RevokeWithin, Stamped, Step, Txn, TxnResult
-from uring.core.keyspace.idempotency import RESULT_UNKNOWN
+from uring.core.keyspace.commands import (
+    Call,
+    RaiseCounters,
+    RevokeWithin,
+    Stamped,
+    Step,
+    Txn,
+    TxnResult,
+)
+from uring.core.keyspace.idempotency import REPEATED, RESULT_UNKNOWN
 from uring.errors import (
     Conflict,
     IdempotencyKeyReused,
@@ -33,10 +44,12 @@ from uring.errors import (
     OutcomeUnknown,
     PreconditionFailed,
     StampExpired,
+    TooLarge,
     Unavailable,
     UringError,
 )
-from uring.request_handlers.arguments import Outcome, Task
+from uring.request_handlers.arguments import ChangingTask, Outcome, Task
+from uring.request_handlers.conditions import call_on, check_key
 
 _WEBSOCKET_FIELDS = ("rid", "idempotency_key", "stamp")
 _EXPIRED_STAMP = 0
@@ -57,22 +70,26 @@ class Stamp(Task, frozen=True):
         return 200, engine.stamp(), None
 
 
-async def run_once(engine: Engine, task: Task, call: Call | None) -> Outcome:
-    """Run ``task`` and return its outcome.  Later duplicates of ``call`` have no effect."""
-    # Stamps work only from a certain cluster version on.  Catch up with the leader first, because a
-    # lagging node may not know that the cluster has reached that version.
-    if call is not None and not engine.is_current():
-        await engine.catch_up()
-    if call is None or engine.stamp() is None:
+async def run_once(
+    engine: Engine, task: ChangingTask, idempotency_key: str | None, stamp: int | None = None
+) -> Outcome:
+    """Run ``task`` and return its outcome.  Later requests with the same key have no effect."""
+    check_key(idempotency_key, stamp)
+    if idempotency_key is None:
         return await task.run(engine)
+    await engine.catch_up()  # a lagging node may have an expired stamp, or miss an earlier attempt
+    call = call_on(engine, idempotency_key, stamp)
     is_claimed = await _claim(engine, task, call)
+    attempt = _CallEngine(engine, call)
     try:
-        outcome = await task.run(cast(Engine, _CallEngine(engine, call, is_claimed)))
-    except NotFound, Conflict, PreconditionFailed:  # Clients do not retry these errors.
-        # Record the rejection, so that a late duplicate of this request cannot take effect.  Do not
-        # use an empty Step, as the success path below does: it would record a success, and the
-        # duplicate would then report success too.
-        await _finish(engine, call, _marker(call.key, b"refused", call.stamp))
+        outcome = await task.run(cast(Engine, attempt))
+    except NotFound, Conflict, PreconditionFailed, TooLarge:  # Clients do not retry these errors.
+        if attempt.was_skipped and not is_claimed:  # the key may belong to a different request
+            raise OutcomeUnknown(RESULT_UNKNOWN.reason) from None
+        # An earlier attempt can be the cause of the error, as when it has removed the subject.
+        is_retry = is_claimed and not attempt.has_finished and not await _reject(engine, call)
+        if is_retry and (reply := await task.retried(engine)) is not None:
+            return reply
         raise
     except IdempotencyKeyReused:
         if not is_claimed:
@@ -80,7 +97,11 @@ async def run_once(engine: Engine, task: Task, call: Call | None) -> Outcome:
         raise Conflict(
             "an earlier attempt of this request was rejected; send it with a new idempotency key"
         ) from None
-    await _finish(engine, call, Step(call.key, Txn((), ()), call.stamp))
+    if not engine.is_finished(call):
+        if outcome[2] is None:
+            await _finish(engine, Step(call.key, Txn((), ()), call.stamp))
+        else:
+            await _reject(engine, call)
     return outcome
 
 
@@ -93,7 +114,6 @@ async def _claim(engine: Engine, task: Task, call: Call) -> bool:
     Return False if a request with this key has already finished, but left no digest to compare.
     Either its digest has expired, or it never stored one, as with a key-value write.
     """
-    await engine.catch_up()
     fields = msgspec.to_builtins(task, order="sorted")
     arguments = {name: value for name, value in fields.items() if name not in _WEBSOCKET_FIELDS}
     request = _digest(msgspec.json.encode([type(task).__name__, arguments]))
@@ -123,19 +143,26 @@ def _marker(key: str, content: bytes, stamp: int) -> Stamped:
     return Stamped(key, RevokeWithin(0, (content,)), stamp)
 
 
-async def _finish(engine: Engine, call: Call, command: Stamped) -> None:
-    """Record the request as finished, even if it changed nothing.
+async def _reject(engine: Engine, call: Call) -> bool:
+    """Record the request as rejected.  Return False if an earlier attempt has succeeded."""
+    return await _finish(engine, _marker(call.key, b"refused", call.stamp))
 
-    Otherwise, a late duplicate would run again, and could make a change because the data has
-    changed in the meantime.
+
+async def _finish(engine: Engine, command: Stamped) -> bool:
+    """Record how the request has ended.  Return False if it has already ended in the other way.
+
+    Even a request that changed nothing needs this record.  Otherwise, a late duplicate would run
+    again, and could make a change because the data has changed in the meantime.
     """
     try:
-        if not engine.is_finished(call):
-            await write(engine, command)
-    except StampExpired, IdempotencyKeyReused:
+        await write(engine, command)
+    except IdempotencyKeyReused:
+        return False
+    except StampExpired:
         pass  # A duplicate request would get the same error, so it cannot take effect either.
     except UringError as error:
         raise OutcomeUnknown(f"the end of the request could not be recorded: {error}") from error
+    return True
 
 
 @define(eq=False)
@@ -144,18 +171,14 @@ class _CallEngine:
 
     _engine: Engine
     _call: Call
-    _is_claimed: bool
-    """Whether the idempotency key is known to be reserved for this request.
-
-    If False, a different request may have used the same key, and the engine would replay that
-    request's result.  Transaction results are therefore reported as unknown.
-    """
-    _has_finished: bool = False
+    has_finished: bool = False
     """Whether this attempt has committed its transaction.
 
     Any later writes are cleanup.  They are sent without the idempotency key (not as a Step),
     because the engine would otherwise skip them as duplicates of that transaction.
     """
+    was_skipped: bool = False
+    """Whether a write was skipped because the call had finished.  The task then gets a Conflict."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._engine, name)
@@ -164,17 +187,24 @@ class _CallEngine:
         self, commands: Sequence[Any], done: Done, check: Check | None = None, client: object = None
     ) -> None:
         def note(results: Sequence[Any]) -> None:
-            self._has_finished |= any(
-                isinstance(each, TxnResult) and each.succeeded and bool(each.results)
-                for each in results
-            )
-            if not self._is_claimed:
-                results = [RESULT_UNKNOWN if type(each) is TxnResult else each for each in results]
+            # A task's transactions all have operations, so only a skipped one has no results.
+            succeeded = [it for it in results if isinstance(it, TxnResult) and it.succeeded]
+            if REPEATED in results or not all(each.results for each in succeeded):
+                self.was_skipped = True
+                results = [REPEATED] * len(results)
+            else:
+                self.has_finished = bool(succeeded)
             done(results)
 
-        if not self._has_finished:
-            commands = [Step(self._call.key, each, self._call.stamp) for each in commands]
-        self._engine.submit(commands, note, check, client)
+        if self.has_finished:
+            self._engine.submit(commands, done, check, client)
+        elif not isinstance(commands[0], RaiseCounters):
+            steps = [Step(self._call.key, each, self._call.stamp) for each in commands]
+            self._engine.submit(steps, note, check, client)
+        elif self._engine.is_finished(self._call):
+            note([REPEATED])
+        else:  # It cannot be a Step.  If a concurrent duplicate gets through, tokens still rise.
+            self._engine.submit(commands, done, check, client)
 
     def add_member(self, node_id: int, address: str | None) -> Deferred[None]:
         return self._engine.add_member(node_id, address, False, self._call)

@@ -12,6 +12,7 @@ from typing import Annotated, Any, Literal, TypeAlias
 
 from msgspec import UNSET, Meta, UnsetType
 
+from uring.core.engine.interface import Engine
 from uring.core.keyspace import commands
 from uring.core.keyspace.commands import CAS, Compare, DeleteRange, Op, Range
 from uring.core.keyspace.keys import after
@@ -37,7 +38,14 @@ from uring.request_handlers.arguments import (
     Value,
     Write,
 )
-from uring.request_handlers.conditions import EXISTS, Condition, conditional, failure, repeatable
+from uring.request_handlers.conditions import (
+    EXISTS,
+    Condition,
+    call_on,
+    conditional,
+    failure,
+    repeatable,
+)
 from uring.request_handlers.encoding.values import dumps, key_name, key_to_json, text_or_base64
 
 
@@ -373,6 +381,16 @@ class LeaseChange(Write, frozen=True):
         return 404, None, NotFound("the lease does not exist, or has expired")
 
 
+class RepeatableLeaseChange(Repeatable, LeaseChange, frozen=True):
+    """A lease operation with an idempotency key.  The log can hold it only with a stamp."""
+
+    def request_for(self, engine: Engine) -> Any:
+        if self.idempotency_key is None:
+            return self.request()
+        call = call_on(engine, self.idempotency_key, self.stamp)
+        return repeatable(self.command(), call.key, call.stamp)
+
+
 class GrantBody(Arguments, frozen=True):
     """The REST body of a lease grant.  It has no idempotency key, which REST sends as a header."""
 
@@ -381,7 +399,7 @@ class GrantBody(Arguments, frozen=True):
     """The ID that the lease must have.  By default, the cluster assigns one."""
 
 
-class Grant(Repeatable, LeaseChange, frozen=True):
+class Grant(RepeatableLeaseChange, frozen=True):
     ttl: Ttl
     id: LeaseId = 0
 
@@ -396,7 +414,7 @@ class KeepAlive(LeaseChange, frozen=True):
         return commands.KeepAlive(self.lease)
 
 
-class Revoke(Repeatable, LeaseChange, frozen=True):
+class Revoke(RepeatableLeaseChange, frozen=True):
     lease: LeaseId
 
     def command(self) -> commands.Revoke:

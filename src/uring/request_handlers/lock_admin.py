@@ -47,7 +47,15 @@ from uring.core.recipes.locks import (
 )
 from uring.errors import Forbidden, NotFound
 from uring.request_handlers import kv
-from uring.request_handlers.arguments import Count, Id, Key, Outcome, Prefix, ReadingTask, Task
+from uring.request_handlers.arguments import (
+    ChangingTask,
+    Count,
+    Id,
+    Key,
+    Outcome,
+    Prefix,
+    ReadingTask,
+)
 from uring.request_handlers.encoding.values import text_or_base64
 from uring.utils.batching import batched
 
@@ -233,10 +241,13 @@ async def break_lock(engine: Engine, name: bytes, token: int = 0) -> Queue:
     # Check access to every lease first, so that a permission error leaves the lock unchanged.
     for lease in leases:
         await read(engine, GetLease(lease))
+    # Only a transaction can finish a call.  In the same log entry as the revocations, it keeps a
+    # retry from taking the lock away from its next holder.
+    finish = Txn((), (Range(items[0].name, keys_only=True),))
+    await write(engine, *map(Revoke, sorted(leases)), finish)
     for item in items:
-        if item.lease in leases:
-            await write(engine, Revoke(item.lease))
-        else:  # A restored or imported key has no lease of its own to revoke, so delete the key.
+        # A restored or imported key has no lease of its own to revoke, so delete the key.
+        if item.lease not in leases:
             is_same = Compare(item.name, "create", "=", item.create_revision)
             await write(engine, Txn((is_same,), (DeleteRange(item.name),)))
     return Queue(name, holders, waiters)
@@ -282,7 +293,7 @@ class ListLocks(_LeasePage, frozen=True):
         return await find_names(engine, self.after, is_stale)
 
 
-class BreakLock(Task, frozen=True):
+class BreakLock(ChangingTask, frozen=True):
     name: Key
     token: Id | None = None
 
@@ -294,6 +305,9 @@ class BreakLock(Task, frozen=True):
             "waiters": list(map(_turn_to_json, removed.waiters)),
         }
         return 200, data, None
+
+    async def retried(self, engine: Engine) -> Outcome:
+        return 200, {"name": self.name, "holders": [], "waiters": []}, None
 
 
 class ListLeases(_LeasePage, frozen=True):

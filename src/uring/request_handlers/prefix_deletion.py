@@ -41,6 +41,10 @@ class DeletePrefix(ChangingTask, frozen=True):
         if page.more:
             end = page.items[-1].name + b"\0"
         (done,) = await write(engine, Txn((), (DeleteRange(start, end),)))
-        # A repeated request has no results.
-        deleted = sum(len(each.previous) for each in done.results)
-        return 200, {"deleted": deleted, "more": page.more}, None
+        return 200, {"deleted": len(done.results[0].previous), "more": page.more}, None
+
+    async def retried(self, engine: Engine) -> Outcome:
+        start = key_name(self.prefix)
+        (page,) = await read(engine, Range(start, after(start), 1, keys_only=True))
+        # Without a limit, the earlier attempt has deleted all keys, so any others are newer.
+        return 200, {"deleted": 0, "more": self.limit is not None and bool(page.items)}, None

@@ -72,4 +72,7 @@ class SteerSchedule(ChangingTask, frozen=True):
         key = CLIENT + (STATE + self.name).encode()
         engine.require(Permission("write", ((key, b""),)))
         await update_schedule(EngineStore(engine), self.name, self._change)
+        return await self.retried(engine)
+
+    async def retried(self, engine: Engine) -> Outcome:
         return 200, {"name": self.name}, None

@@ -35,6 +35,7 @@ After every step, the simulator checks these invariants:
   and a released lock never reappears.
 - Fencing tokens increase, even across a migration.
 - A call takes effect at most once, and a successful call takes effect before it returns.
+- A REST caller that loses replies, and follows the pages of its retries, leaves no work behind.
 - A node's batches take effect in order, and ``Unlock`` never overtakes earlier writes on its
   connection.
 - After a successful renewal, a lease lasts at least its TTL, counted from when the renewal was

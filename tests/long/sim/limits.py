@@ -21,6 +21,7 @@ from uring.raft_node.requests import command_batches as proposals
 from uring.raft_node.requests import queries
 from uring.raft_node.store import database, state, value_log
 from uring.request_handlers.encoding import watch_events
+from uring.request_handlers.timers import actions
 
 SHARE = 0.3
 """The share of clusters in which one limit is small."""
@@ -86,4 +87,5 @@ def small_limits(random: Random, remembered_calls: int) -> Iterator[None]:
         if random.random() < SHARE:
             sizes = {"LARGE_BYTES": 0, "PART_BYTES": random.choice((1, 4000))}
             stack.enter_context(patch.multiple(large_batches, **sizes))
+        stack.enter_context(patch.object(actions, "PAGE_TIMERS_MAX", 2))
         yield

@@ -34,6 +34,7 @@ from tests.long.sim.process import Host, Life, address
 from tests.long.sim.properties import Properties, Violation
 from tests.long.sim.remote_workers import remote_workers
 from tests.long.sim.replicas import Replicas
+from tests.long.sim.rest_callers import RestCaller, paged_effects_of
 from tests.long.sim.ring import Balancer
 from tests.long.sim.script_runner import ScriptRunner
 from tests.long.sim.scripts import SCRIPTS
@@ -173,6 +174,8 @@ class World:
         self.operators = Operators(self)
         self.lock_history = LockHistory(self)
         self.callers = [Caller(self, subject) for subject in self.subjects]
+        if self.subjects and not self.remembered_calls:  # without a stamp, a key must be remembered
+            self.callers.append(RestCaller(self))
         sharing = self.random("partitions")
         count = self._few(sharing, 2, 3, 4) if sharing.random() < 0.2 else 0
         self.partition_workers = [PartitionWorker(self, i) for i in range(count)]
@@ -242,7 +245,7 @@ class World:
     def applied(self, changes: Sequence[Change]) -> None:
         """Check the changes of a revision, which the first node has just applied."""
         self.lock_history.apply(changes)
-        for effect in effects_of(changes):
+        for effect in (*effects_of(changes), *paged_effects_of(changes)):
             self.effects.happened(effect)
 
     def users(self) -> list[Any]:

@@ -12,7 +12,9 @@ from uring.core.engine.callbacks import Retryable
 from uring.core.keyspace.commands import Grant, Revoke, RevokeWithin
 from uring.errors import Forbidden
 from uring.request_handlers.auth.authorization import Guard
+from uring.request_handlers.websocket.command_order import CommandOrder
 from uring.request_handlers.websocket.messages import Unlock
+from uring.request_handlers.websocket.unlocking import unlock
 
 WRITER = Token("b" * 16, bytes(32), "write", prefixes=("jobs/",))
 ADMIN = Token("a" * 16, bytes(32), "admin")
@@ -42,7 +44,8 @@ class SeveralCommandsTests(SynchronousTestCase):
         self.engine.query.assert_not_called()
 
     def test_unlock_stays_retryable(self):
-        self.guard.submit(Unlock(rid=1, name="jobs/a", lease=7, token=2).commands(), list)
+        given = Unlock(rid=1, name="jobs/a", lease=7, token=2)
+        self.successResultOf(unlock(self.guard, CommandOrder(), given))
         self.assertIsInstance(self.engine.submit.call_args.args[0], Retryable)
 
     def test_a_forbidden_command_does_not_fail_the_others(self):

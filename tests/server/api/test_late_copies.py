@@ -2,7 +2,7 @@
 
 from tests.server.api.session_support import SessionTestCase
 from uring.core.keyspace import idempotency
-from uring.core.keyspace.commands import Call, Step, Txn
+from uring.core.keyspace.commands import Step, Txn
 from uring.request_handlers.idempotent_tasks import run_once
 from uring.request_handlers.rings import mring as ring
 
@@ -72,7 +72,7 @@ class LateCopyTests(SessionTestCase):
 
     def test_request_can_be_retried_through_rest(self):
         self.send("AddNode", node="a", **self.call)
-        retry = run_once(self.engine, ring.AddNode("a"), Call("call", self.call["stamp"]))
+        retry = run_once(self.engine, ring.AddNode("a"), "call", self.call["stamp"])
         self.assertEqual(self.successResultOf(retry)[0], 200)
 
     def test_a_forgotten_call_is_rejected(self):

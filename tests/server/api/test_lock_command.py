@@ -200,6 +200,7 @@ class LockTests(PeerTestCase):
     def test_keys_that_count(self):
         """Those of locks by hand, of etcd's clients and of a restore do; other keys do not."""
         turns = {b"ab": 0xAB, b"-ab": 2**64 - 0xAB, b"0000000000000007": 7, b"0" * 15 + b"8": 9}
+        turns |= {b"%d" % lease: lease for lease in (171_000, 2**63 - 1)}  # from npm's etcd3
         for digits, lease in turns.items():
             self.engine.submit([Grant(5000, lease), Put(b"kjobs/" + digits, b"", lease)], list)
         for key in ("jobs/1", "jobs/a/0000000000000001", "jobs/0000000000000001"):

@@ -17,6 +17,7 @@ from tests.support.job_keys import schedule_keys, timer_keys
 from tests.support.router_keys import router_keys
 from tests.support.waiting import TEST_SECONDS
 from uring.core.keyspace.commands import Grant
+from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.core.mring.plans import NewNode
 from uring.core.mring.rings import Rings
 from uring.core.recipes import assignments
@@ -299,7 +300,7 @@ CASES: dict[tuple[str, str], list[Case]] = {
                 [
                     case(404, f"/{root}/9"),
                     case(409, f"/{root}/1"),
-                    case(200, f"/{root}/2", ADDRESS),
+                    case(200, f"/{root}/2"),
                 ],
             ),
         )
@@ -346,6 +347,10 @@ class BodyTests(SiteTestCase):
         response = await self.request("POST", path, body)
         self.assertEqual(response.code, 400)
         return response.json()["detail"]
+
+    async def test_an_oversized_value_is_told_its_limit(self) -> None:
+        detail = await self.refusal("/kv/a", {"value": "x" * (VALUE_BYTES_MAX + 1)})
+        self.assertIn("the field value is too long, because its limit is 1,572,864", detail)
 
     async def test_a_repeated_name_is_refused(self) -> None:
         body = b'{"compare": [], "then": [], "\\u0063ompare": []}'

@@ -275,8 +275,10 @@ class SameAnswerTests(SiteTestCase):
 
     async def _raw_answer(self, method: bytes, fields: list[bytes]) -> tuple[Any, ...]:
         client = await self.connect()
-        head = [method + b" /kv/k HTTP/1.1", b"Host: localhost", b"Content-Length: 1", *fields]
-        client.write(b"\r\n".join(head) + b"\r\n\r\nv")
+        body = b"" if method == b"DELETE" else b"v"
+        length = b"Content-Length: %d" % len(body)
+        head = [method + b" /kv/k HTTP/1.1", b"Host: localhost", length, *fields]
+        client.write(b"\r\n".join(head) + b"\r\n\r\n" + body)
         response = parse(await client.until(complete))
         return response.code, response.headers | {"date": "today"}, response.body
 

@@ -1,18 +1,25 @@
 """The routes with which other languages edit items and timers, use rate limits and delete keys."""
 
 import time
+from itertools import cycle
 from types import SimpleNamespace
 
 from msgspec.structs import replace
+from twisted.internet.defer import Deferred
 
 from tests.support.commands import put
 from tests.support.http import SiteTestCase
+from uring.core.engine import request_lock
 from uring.core.engine.requests import read
 from uring.core.keyspace.ranges import prefix_range
+from uring.core.keyspace.state_machine import StateMachine
 from uring.core.recipes.assignments import AssignmentKeys
 from uring.core.recipes.jobs.timers import ClaimInfo, Record, TimerKeys
+from uring.core.recipes.partitions import PartitionKeys, partition_number
 from uring.core.recipes.rate_limits import State
+from uring.errors import NoLeader, Overloaded
 from uring.request_handlers import prefix_deletion
+from uring.request_handlers.auth.authorization import Guard
 from uring.request_handlers.timers import setting
 from uring.request_handlers.timers.store import EngineStore
 from uring.server.api.rest import rate_limits
@@ -29,9 +36,6 @@ class RouteTestCase(SiteTestCase):
         (found,) = self.successResultOf(read(self.engine, prefix_range(prefix)))
         return {each.key.decode(): each.value for each in found.items}
 
-    def once(self):
-        return {"Idempotency_Key": "k", "Idempotency_Stamp": str(self.engine.stamp())}
-
 
 class ItemTests(RouteTestCase):
     async def test_an_item_changes_only_with_its_data(self):
@@ -45,12 +49,28 @@ class ItemTests(RouteTestCase):
         codes = [(await self.post("/assignments/bots/remove", item="a/é"))[0] for _ in range(2)]
         self.assertEqual((codes, self.stored()), ([200, 404], {}))
 
-    async def test_a_late_copy_does_not_add_a_removed_item(self):
-        once = self.once()
-        first = await self.post("/assignments/bots/add", once, item="a")
-        await self.post("/assignments/bots/remove", item="a")
-        self.assertEqual(await self.post("/assignments/bots/add", once, item="a"), first)
-        self.assertEqual(self.stored(), {})
+    async def test_an_items_owner_is_found_without_the_owners_of_other_partitions(self):
+        await self.post("/assignments/bots/add", item="acme")
+        keys = PartitionKeys(AssignmentKeys("bots").partitions)
+        self.engine.submit([put(keys.count, "64")], list)
+        for worker in (1, 2):
+            self.engine.submit([put(f"{keys.workers}{worker}", f'{{"name":"w{worker}"}}')], list)
+        part = partition_number("acme", 64)
+        read_keys, query = [], StateMachine.query
+
+        def counting(machine, state, asked):
+            read_keys.extend((result := query(machine, state, asked)).items)
+            return result
+
+        self.patch(StateMachine, "query", counting)
+        for count in (64, 4):  # the owners have not yet split their partitions after a resize
+            owners = {keys.owner(2 if it == part % count else 1, it) for it in range(count)}
+            self.engine.submit([put(key, f'{{"count":{count}}}') for key in owners], list)
+            read_keys.clear()
+            found = (await self.request("GET", "/assignments/bots/owner?item=acme")).json()
+            self.assertEqual((found["state"], found["owner"]["name"]), ("served", "w2"))
+            self.assertEqual((found["partition"], len(read_keys) < 10), (part, True))
+            await self.request("DELETE", f"/kv?prefix={keys.owners}")
 
     async def test_what_python_refuses_is_refused(self):
         for name, fields in (
@@ -110,12 +130,32 @@ class TimerTests(RouteTestCase):
         await self.set(after=5)
         self.assertEqual(list(self.stored(MAIL.due)), [MAIL.due_key("a", 1_005_000)])
 
-    async def test_a_late_copy_does_not_set_a_cancelled_timer(self):
-        once = self.once()
-        await self.set(once, at="2030-01-01T00:00:00Z")
-        await self.post("/timers/mail/cancel", timer="a")
-        self.assertEqual((await self.set(once, at="2030-01-01T00:00:00Z"))[0], 200)
-        self.assertEqual(self.stored(MAIL.timer), {})
+    def test_all_sets_of_a_burst_succeed_although_two_nodes_compete(self):
+        self.engine.holding = True
+        nodes = Guard(self.engine), Guard(self.engine)
+        nodes[1].locks = {}
+        tasks = (setting.SetTimer("mail", setting.NewTimer("a", after=it)) for it in range(60))
+        running = [
+            Deferred.fromCoroutine(task.run(node))
+            for task, node in zip(tasks, cycle(nodes), strict=False)
+        ]
+        applied = self.engine.applied
+        while self.engine.held:
+            self.engine.release()
+        self.assertEqual({self.successResultOf(each)[0] for each in running}, {200})
+        self.assertLessEqual(self.engine.applied - applied, 2 * len(running))
+        self.assertEqual([each.locks for each in nodes], [{}, {}])
+
+    def test_a_long_queue_of_sets_fails_cleanly_when_the_leader_is_lost(self):
+        self.engine.holding = True
+        self.patch(request_lock, "WAITING_MAX", 400)
+        task = setting.SetTimer("mail", setting.NewTimer("a", after=1))
+        *running, refused = [Deferred.fromCoroutine(task.run(self.engine)) for _ in range(402)]
+        self.failureResultOf(refused, Overloaded)
+        self.engine.error = NoLeader("none")
+        self.engine.release()
+        for each in running:
+            self.failureResultOf(each, NoLeader)
 
     async def test_what_python_refuses_is_refused(self):
         for fields in (
@@ -174,7 +214,7 @@ class PrefixTests(RouteTestCase):
         self.assertEqual(await self.delete("?prefix=a/"), {"deleted": 3, "more": False})
         self.assertEqual(list(self.stored()), ["a", "a0"])
 
-    async def test_an_empty_prefix_or_a_condition_is_refused(self):
+    async def test_an_empty_prefix_or_an_unknown_parameter_is_refused(self):
         for query in (
             "",
             "?prefix=",
@@ -183,8 +223,6 @@ class PrefixTests(RouteTestCase):
             "?prefix=a&dry_run=1",
         ):
             self.assertEqual(await self.delete(query), 400, query)
-        self.assertEqual(await self.delete("?prefix=a", If_Match='"9"'), 400)
-        self.assertEqual(await self.delete("?prefix=a", body={"dry_run": True}), 400)
         self.assertEqual(len(self.stored()), 5)
 
     async def test_too_many_keys_are_deleted_only_in_explicit_steps(self):
@@ -192,10 +230,3 @@ class PrefixTests(RouteTestCase):
         self.assertEqual(await self.delete("?prefix=a/"), 413)
         self.assertEqual(await self.delete("?prefix=a/&limit=2"), {"deleted": 2, "more": True})
         self.assertEqual(await self.delete("?prefix=a/&limit=2"), {"deleted": 1, "more": False})
-
-    async def test_a_late_copy_spares_newer_keys(self):
-        once = self.once()
-        await self.delete("?prefix=a/", **once)
-        self.engine.submit([put("a/4", "")], list)
-        self.assertEqual(await self.delete("?prefix=a/", **once), {"deleted": 0, "more": False})
-        self.assertIn("a/4", self.stored())

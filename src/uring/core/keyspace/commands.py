@@ -11,6 +11,7 @@ from typing import Any, Literal, TypeAlias
 
 from msgspec import Struct
 
+from uring.core.keyspace.limits import LEASE_KEYS_MAX
 from uring.core.keyspace.records import KeyValue
 
 KEEP_LEASE = -1
@@ -325,6 +326,8 @@ class GetLease(Struct, frozen=True, gc=False):
     """Read a lease.  The result is a pair of the Lease and the names of its keys."""
 
     lease: int
+    limit: int = LEASE_KEYS_MAX
+    """The number of names that the caller needs at most.  etcd may return more."""
 
 
 class GetLeases(Struct, frozen=True, gc=False):

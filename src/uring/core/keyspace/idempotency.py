@@ -87,7 +87,7 @@ class _OtherResult(msgspec.Struct, array_like=True, tag="X"):
 _ENCODER = msgspec.msgpack.Encoder()
 _DECODER = msgspec.msgpack.Decoder(PutResult | DeleteResult | TxnResult | _OtherResult)
 _REUSED = Refused("idempotency_key_reused", "the idempotency key was used for another request")
-_REPEATED = Refused("conflict", "an earlier copy of this request was carried out")
+REPEATED = Refused("conflict", "an earlier copy of this request was carried out")
 STAMP_EXPIRED = Refused(
     "stamp_expired",
     "the cluster cannot tell any more whether a copy of this request was carried out; if there was "
@@ -132,9 +132,7 @@ def apply(
         if kept[_PLACE.size : _HEAD_BYTES] not in (wanted, _CONVERTED):
             return _REUSED
         if is_step:
-            return (
-                TxnResult(batch.revision, True, ()) if type(command.command) is Txn else _REPEATED
-            )
+            return TxnResult(batch.revision, True, ()) if type(command.command) is Txn else REPEATED
         return _earlier_result(transaction, kept[_HEAD_BYTES:], batch)
     if isinstance(command, Stamped) and not is_valid(transaction, command.stamp):
         return STAMP_EXPIRED

@@ -69,9 +69,6 @@ class Batch(Struct):
     """The new state of each lease that the batch granted, renewed or removed."""
     ending: dict[int, list[bytes]] = {}
     """The prefetched key names of the leases that upcoming commands will remove, by lease ID."""
-    compared: bytes = b""
-    """The first key that the latest transaction compared.  An Unlock request compares the lock's
-    key and then revokes its lease, so remembering the key saves a scan for that lease's keys."""
     auth_changed: bool = False
     has_omitted: bool = False
     """Whether values were omitted from any result (see omitted_values.py)."""

@@ -120,9 +120,9 @@ def keys_of(state: Readable, lease: int, limit: int = LEASE_KEYS_MAX) -> list[by
     return [key[len(prefix) :] for key in islice(state.iterate_keys(prefix), count)]
 
 
-def is_only_key(state: Readable, lease: int, name: bytes) -> bool:
-    """Return whether ``name`` is the only key attached to ``lease``."""
-    return count_keys(state, lease) == 1 and state.get(_attached(lease, name)) is not None
+def keys_if_several(state: Readable, lease: int, limit: int) -> list[bytes]:
+    """Like :func:`keys_of`, but skip the scan for a single key, such as an ordinary lock's."""
+    return keys_of(state, lease, limit) if count_keys(state, lease) > 1 else []
 
 
 def keys_of_neighbours(

@@ -79,7 +79,9 @@ class _Request:
             return self._counted(self.read(query))
         if isinstance(query, GetLease):
             lease = leases.load(self.state, query.lease)
-            return lease, leases.keys_of(self.state, query.lease) if lease.alive else []
+            return lease, leases.keys_of(
+                self.state, query.lease, query.limit
+            ) if lease.alive else []
         if isinstance(query, GetLeases):
             return leases.holders(self.state, query)
         return self._transact(query)

@@ -4,7 +4,8 @@ Semaphores, elections and groups use the same layout.
 
 Each process that wants the lock NAME creates the key ``NAME/LEASE`` and attaches it to that lease.
 uring writes the lease ID as 16 hexadecimal digits, whereas etcd's clients write it as a signed
-number without leading zeros.  Ordered by creation, these keys form the lock's queue.
+number without leading zeros, and npm's etcd3 in decimal.  Ordered by creation, these keys form the
+lock's queue.
 
 A key's value can begin with a *limit*: the number of concurrent holders that its process accepts.
 The default is 1.  A key holds the lock if its position in the queue is within its own limit and the
@@ -32,6 +33,7 @@ NAME_RULE = "a name has printable characters, and does not end with /"
 
 _ID_END = 1 << 64
 _LEASE = re.compile(rb"-?[0-9a-f]{1,16}")
+_LEASE_IN_BASE = {16: _LEASE, 10: re.compile(rb"-?[1-9][0-9]{0,18}")}
 _LIMIT = re.compile(rb"uring:(?:shared|limit=([1-9][0-9]{0,18})) ")
 
 
@@ -79,8 +81,14 @@ def split_key(key: bytes) -> tuple[bytes, int] | None:
 
 def is_lock_key(key: bytes, lease: int) -> bool:
     """Return whether ``key`` ends in the ID of its own lease.  ``lease`` is 0 if it has none."""
-    found = split_key(key)
-    return found is not None and 0 != found[1] == lease % _ID_END
+    return lease != 0 and lease % _ID_END in lease_ids_in(key)
+
+
+def lease_ids_in(key: bytes) -> list[int]:
+    """Return each unsigned lease ID that the end of ``key`` may be, in hexadecimal or decimal."""
+    name, _, digits = key.rpartition(b"/")
+    bases = (base for base, pattern in _LEASE_IN_BASE.items() if pattern.fullmatch(digits))
+    return [int(digits, base) % _ID_END for base in bases] if name else []
 
 
 def is_in_queue(name: bytes, key: bytes, lease: int) -> bool:

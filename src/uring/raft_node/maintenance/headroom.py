@@ -33,7 +33,7 @@ from uring.core.recipes.jobs import timers
 from uring.core.recipes.jobs.divergence import is_counter_key
 from uring.core.recipes.jobs.give_up_calls import calls_keys, timer_of
 from uring.core.recipes.jobs.schedules import keys as schedules
-from uring.core.recipes.locks import is_lock_key, split_key
+from uring.core.recipes.locks import is_lock_key, lease_ids_in
 from uring.core.recipes.quota_hints import Hint, hint_of
 
 # The fraction of the headroom up to which each kind of write is admitted.  Whatever can pile up
@@ -116,7 +116,7 @@ def _of_put(put: Put, branch: _Branch, state: Readable) -> float:
     for prefix, fraction in _PREFIXES:
         if key.startswith(prefix):
             return fraction
-    is_lock = split_key(put.key) if put.lease == KEEP_LEASE else is_lock_key(put.key, put.lease)
+    is_lock = lease_ids_in(put.key) if put.lease == KEEP_LEASE else is_lock_key(put.key, put.lease)
     if not is_lock or len(value) > LOCK_BYTES_MAX:
         return NONE
     return ALL if len(value) <= SMALL_LOCK_BYTES else USED_UP

@@ -15,7 +15,7 @@ from msgspec import Struct
 from uring.core.keyspace.changes import Change, Event
 from uring.core.keyspace.commands import Lease
 from uring.core.keyspace.leases import GRANTS
-from uring.core.recipes.locks import split_key
+from uring.core.recipes.locks import lease_ids_in
 
 LOCKS_MAX = 10_000
 """The maximum number of locks whose release times are kept.  The oldest lock is evicted first."""
@@ -86,9 +86,10 @@ class LeaseTimes:
             else:
                 self._renewed[lease.id] = now
         for event in events if ended else ():
-            found = isinstance(event, Change) and not event.new and split_key(event.name[1:])
-            if found and found[1] in ended:
-                self._release(found[0], ended[found[1]], since)
+            if isinstance(event, Change) and not event.new:
+                key = event.name[1:]
+                for lease_id in ended.keys() & lease_ids_in(key):
+                    self._release(key.rpartition(b"/")[0], ended[lease_id], since)
 
     def _release(self, lock: bytes, rank: Rank, since: Since) -> None:
         # Leases get a lock in order of rank.  Drop the recorded releases of higher-ranked leases:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import NoReturn
 
 from uring.core.auth import tokens
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read, update
-from uring.request_handlers.arguments import ChangingTask, Outcome, Prefix, ReadingTask, Task
+from uring.errors import OutcomeUnknown
+from uring.request_handlers.arguments import ChangingTask, Outcome, Prefix, ReadingTask
 from uring.request_handlers.encoding import replies
 
 
-class AddToken(Task, frozen=True):
+class AddToken(ChangingTask, frozen=True):
     """Create a token.  Only this reply reveals the secret; certificate tokens have none."""
 
     role: tokens.Role
@@ -20,7 +22,6 @@ class AddToken(Task, frozen=True):
     certificate: bool = False
 
     async def run(self, engine: Engine, shown: str | None = None) -> Outcome:
-        """Create the token.  ``shown`` is the name in the caller's TLS certificate, if any."""
         token_id, secret = tokens.new_id_and_secret()
         token = tokens.Token(
             token_id,
@@ -35,6 +36,24 @@ class AddToken(Task, frozen=True):
         if not self.certificate:
             data["token"] = f"{token.id}.{secret}"
         return 201, data, None
+
+    async def retried(self, engine: Engine) -> NoReturn:
+        raise OutcomeUnknown(
+            "an earlier attempt has created the token, and its secret is lost; find the token by "
+            "its name, remove it, and add another with a new idempotency key"
+        )
+
+
+class AddTokenOverTls(ChangingTask, frozen=True):
+    new: AddToken
+    shown: str
+    """The name in the caller's certificate."""
+
+    async def run(self, engine: Engine) -> Outcome:
+        return await self.new.run(engine, self.shown)
+
+    async def retried(self, engine: Engine) -> NoReturn:
+        await self.new.retried(engine)
 
 
 class GetTokens(ReadingTask, frozen=True):
@@ -56,4 +75,7 @@ class RemoveToken(ChangingTask, frozen=True):
             disable_auth=self.disable_auth,
         )
         await update(engine, tokens.QUERY, remove)
+        return await self.retried(engine)
+
+    async def retried(self, engine: Engine) -> Outcome:
         return 200, {"id": self.id}, None

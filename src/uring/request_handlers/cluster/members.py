@@ -63,6 +63,10 @@ class MemberChange(ChangingTask, frozen=True):
             return pending.status, data, None
         return 200, {"id": self.id}, None
 
+    async def retried(self, engine: Engine) -> Outcome | None:
+        """Reject the retry.  It gets here only if the cluster has changed again."""
+        return None
+
 
 class AddNode(MemberChange, frozen=True):
     address: str | None = None
@@ -83,6 +87,9 @@ class RemoveNode(MemberChange, frozen=True):
                 f"a node cannot remove itself; ask another member to remove node {self.id}"
             )
         return engine.remove_member(self.id, self.force)
+
+    async def retried(self, engine: Engine) -> Outcome | None:
+        return None if self.id in engine.members() else (200, {"id": self.id}, None)
 
 
 class TransferLeader(MemberChange, frozen=True):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache
@@ -14,6 +15,7 @@ from uring.errors import BadRequest
 
 ADDRESS_BYTES_MAX = 300
 _ECHO_MAX = 150
+_TOO_LONG = re.compile(r"Expected str of length <= (?P<limit>\d+) - at \$\.?(?P<field>.+)")
 
 
 @cache
@@ -54,6 +56,11 @@ def _bad_request(error: Exception, shape: Any) -> BadRequest:
     text = str(error).replace("`", "")
     if len(text) > 2 * _ECHO_MAX:  # it quotes a name or value from the request
         text = f"{text[:_ECHO_MAX]}...{text[-_ECHO_MAX:]}"
+    if too_long := _TOO_LONG.fullmatch(text):
+        return BadRequest(
+            f"the field {too_long['field']} is too long, because its limit is "
+            f"{int(too_long['limit']):,} characters; send less data"
+        )
     name = text.rpartition(".")[2] if text.startswith("Invalid enum value") else ""
     for component in msgspec.json.schema_components([shape])[1].values() if name else ():
         if values := component.get("properties", {}).get(name, {}).get("enum"):

@@ -29,7 +29,7 @@ from uring.core.recipes.rings.fields import (
 from uring.core.recipes.rings.orders import REPLACED_MAX
 from uring.core.recipes.rings.record import JoinAttempt, Process
 from uring.core.recipes.rings.state import Memory, Parties
-from uring.errors import BadRequest
+from uring.errors import BadRequest, Unavailable
 from uring.request_handlers.arguments import (
     ChangingTask,
     Id,
@@ -107,6 +107,18 @@ class JoinRing(OfRing, ChangingTask, frozen=True):
             return 200, {"refusal": refusal}, None
         return 200, {"secret": await ring.secret()}, None
 
+    async def retried(self, engine: Engine) -> Outcome:
+        ring = self.open(engine)
+        if (await ring.read()).has_lease(self.worker, self.lease):
+            return 200, {"secret": await ring.secret()}, None
+        try:
+            refusal = await ring.preview(self.apply)
+        except joins.Refused as error:
+            refusal = str(error)
+        if not refusal:
+            raise Unavailable("the ring has changed since an earlier attempt to join; try again")
+        return 200, {"refusal": refusal}, None
+
 
 class LeaveRing(NamedRingChange, frozen=True):
     """Start or continue a departure, and reply whether the worker has left."""
@@ -119,6 +131,10 @@ class LeaveRing(NamedRingChange, frozen=True):
 
     def apply(self, draft: Draft) -> dict[str, Any]:
         return {"left": changes.leave(draft, self.worker, self.instance, self.lease)}
+
+    async def retried(self, engine: Engine) -> Outcome:
+        """Have the worker ask again.  If it has left meanwhile, it first joins again."""
+        return 200, {"left": False}, None
 
 
 class BeginVnodes(NamedRingChange, frozen=True):

@@ -5,11 +5,13 @@ from __future__ import annotations
 import os
 import time
 from datetime import UTC, datetime
+from functools import partial
 from typing import Annotated, Any, Literal, TypeAlias
 
 from msgspec import Meta
 
 from uring.core.engine.interface import Engine
+from uring.core.engine.request_lock import in_turn
 from uring.core.recipes.jobs.due_times import TIME_MAX
 from uring.core.recipes.jobs.job_actions import FoundTimer
 from uring.core.recipes.jobs.timer_arguments import (
@@ -23,10 +25,14 @@ from uring.core.recipes.jobs.timer_arguments import (
 from uring.core.recipes.jobs.timer_changes import TimerChange
 from uring.core.recipes.jobs.timer_store import TimerStore
 from uring.core.recipes.jobs.timers import ClaimInfo, Record, TimerKeys
+from uring.errors import Overloaded
 from uring.request_handlers.arguments import Arguments, ChangingTask, Outcome
 from uring.request_handlers.timers.actions import writable
 from uring.request_handlers.timers.store import EngineStore
 from uring.request_handlers.timers.unknown_sets import unknown_set
+
+ATTEMPTS = 2000
+"""A follower loses nearly every round until the leader has served its own share of a burst."""
 
 Time: TypeAlias = (
     Annotated[datetime, Meta(tz=True)] | Annotated[float, Meta(ge=0, le=TIME_MAX // 1000)]
@@ -74,10 +80,24 @@ class SetTimer(ChangingTask, frozen=True):
         change = self.new.change(time.time())
         if CONTROL_CHARACTER.search(self.name) and await unknown_set(engine, self.name):
             raise unprintable_set_name(self.name)
-        tries = EngineStore(engine).tries(f"the timer {change.name!r}")
-        while (stored := await _store(next(tries), keys, change)) is None:
-            pass
+        # Each round of comparisons has only one winner, so a node lets one request compete.
+        store = partial(_store_despite_conflicts, EngineStore(engine), keys, change)
+        stored = await in_turn(engine.locks, keys.timer + change.name, store)
         return 200, {"name": change.name, "due": stored.due / 1000}, None
+
+    async def retried(self, engine: Engine) -> Outcome:
+        key = TimerKeys(self.name).timer + self.new.timer
+        stored = Record.of((await EngineStore(engine).get([key])).get(key))
+        return 200, {"name": self.new.timer, "due": stored and stored.due / 1000}, None
+
+
+async def _store_despite_conflicts(
+    store: TimerStore, keys: TimerKeys, change: TimerChange
+) -> Record:
+    for _ in range(ATTEMPTS):
+        if (stored := await _store(store, keys, change)) is not None:
+            return stored
+    raise Overloaded(f"the timer {change.name!r} is changing too often; try again later")
 
 
 async def _store(store: TimerStore, keys: TimerKeys, change: TimerChange) -> Record | None:

@@ -21,6 +21,7 @@ from uring.core.keyspace.commands import (
     TxnResult,
 )
 from uring.errors import Conflict, UringError
+from uring.request_handlers.conditions import repeatable
 from uring.request_handlers.encoding import replies
 from uring.request_handlers.websocket.command_order import CommandOrder
 
@@ -35,13 +36,19 @@ class LeaseArguments(Protocol):
 
 
 async def commit_with_lease(
-    engine: Engine, order: CommandOrder, given: LeaseArguments, txn: Txn
+    engine: Engine,
+    order: CommandOrder,
+    given: LeaseArguments,
+    txn: Txn,
+    idempotency_key: str | None = None,
 ) -> TxnResult | None:
     """Commit ``txn``, which creates the first key that it compares.  Return None without a lease.
 
     With a ``ttl``, the same log entry first grants the lease, unless an earlier attempt did.
     """
-    commands: list[Command] = [txn]
+    commands: list[Command] = [
+        txn if idempotency_key is None else repeatable(txn, idempotency_key, given.stamp)
+    ]
     if given.ttl is not None:
         commands.insert(0, GrantUnused(round(given.ttl * 1000), given.lease, given.stamp or 0))
     answers: Deferred[Sequence[Any]] = Deferred()
@@ -52,7 +59,7 @@ async def commit_with_lease(
             await _require_ttl(engine, given, txn.compares[0].key, result)
         return result
     if isinstance(result, Refused) and result.code == "conflict":
-        ((lease, _),) = await read(engine, GetLease(given.lease))
+        ((lease, _),) = await read(engine, GetLease(given.lease, limit=0))
         if not lease.alive:
             if not granted or not isinstance(granted[0], Refused | UringError):
                 return None
@@ -62,7 +69,7 @@ async def commit_with_lease(
 
 async def _require_ttl(engine: Engine, given: LeaseArguments, key: bytes, done: TxnResult) -> None:
     """Refuse an existing lease that would expire while the client still trusts it."""
-    ((lease, _),) = await read(engine, GetLease(given.lease))
+    ((lease, _),) = await read(engine, GetLease(given.lease, limit=0))
     if lease.alive and lease.ttl_ms < round((given.ttl or 0) * 1000):
         if done.succeeded:
             is_ours = Compare(key, "create", "=", done.revision)

@@ -122,10 +122,12 @@ class Contender:
         put = Put(key, value_bytes(given.value), given.lease)
         # On etcd, reading the queue in the same transaction saves a round trip.  On uring's own
         # nodes it would only add work, because every node would run the read when applying the
-        # entry.
-        reads = (page,) if self._engine.is_remote else ()
+        # entry.  A retry with an idempotency key would get the queue of its first attempt.
+        reads = (page,) if self._engine.is_remote and not given.idempotency_key else ()
         txn = Txn((Compare(key, "create", "=", 0),), (put, *reads), (Range(key),))
-        result = await commit_with_lease(self._engine, self._order, given, txn)
+        result = await commit_with_lease(
+            self._engine, self._order, given, txn, given.idempotency_key
+        )
         if result is None:
             return 0, None
         last: Any = result.results[-1]

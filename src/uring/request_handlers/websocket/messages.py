@@ -13,8 +13,6 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 from msgspec import Raw, Struct
 
-from uring.core.engine.callbacks import Retryable
-from uring.core.keyspace.commands import Compare, DeleteRange, Revoke, Txn
 from uring.core.recipes.locks import NAME_RULE, is_valid_name, lock_key
 from uring.errors import BadRequest
 from uring.request_handlers import idempotent_tasks, kv
@@ -114,22 +112,20 @@ class Lock(_LockKey, frozen=True):
     ttl: Ttl | None = None
     value: Value | Base64 = ""
     token: Id = 0
+    idempotency_key: IdempotencyKey | None = None
+    """Keeps a late duplicate from taking the lock again, if the lease has outlived its Unlock."""
     stamp: Stamp | None = None
     shared: bool = False
     """Whether to hold the lock along with others, as far as the limits in the values allow."""
 
 
 class Unlock(_LockKey, frozen=True):
-    """Revoke the lease, and report whether its key still had ``token``."""
+    """Release the lock, and report whether its key still had ``token``.
+
+    Also revoke the lease, unless another lock or a worker has it too.
+    """
 
     token: Id
-
-    def commands(self) -> Retryable:
-        key = self.key()
-        # This transaction exists only to check the token.  Its delete makes it count as a write, so
-        # it goes through the Raft log and is evaluated immediately before the revocation.
-        check = Txn((Compare(key, "create", "=", self.token),), (), (DeleteRange(key),))
-        return Retryable([check, Revoke(self.lease)])
 
 
 class Cancel(Arguments, frozen=True):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import starmap
 from typing import Any, TypeAlias
@@ -14,16 +14,13 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from uring.core.auth.permissions import Permission
 from uring.core.engine.callbacks import Done
 from uring.core.engine.interface import Engine
-from uring.core.keyspace.commands import Refused
 from uring.errors import BadRequest, UringError
 from uring.request_handlers import kv
 from uring.request_handlers.arguments import ChangingTask, Consistency, Read, Task, Write
 from uring.request_handlers.auth.authorization import Guard
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.conditions import call_of
 from uring.request_handlers.encoding import replies
 from uring.request_handlers.encoding.decode import decode_list
 from uring.request_handlers.encoding.values import dumps
@@ -35,6 +32,7 @@ from uring.request_handlers.websocket.locks import Contender
 from uring.request_handlers.websocket.messages import Commands, Lock, Unlock
 from uring.request_handlers.websocket.read_backpressure import PacedReads
 from uring.request_handlers.websocket.subscriptions import Send, Subscriptions
+from uring.request_handlers.websocket.unlocking import unlock
 from uring.request_handlers.websocket.work.commands import WorkCommands
 from uring.request_handlers.websocket.work.messages import Join, Leave, Stopped
 
@@ -206,9 +204,10 @@ class Session:
         if isinstance(arguments, websocket_messages.As):
             self._run(arguments.cmd, websocket_messages.check_as(arguments), slot)
         elif isinstance(arguments, Unlock):
-            self._unlock(arguments, reply)
+            unlocking = unlock(self.engine, self.order, arguments)
+            Deferred.fromCoroutine(self._reply_with(rid, unlocking, reply))
         elif isinstance(arguments, Stopped | Leave):
-            Deferred.fromCoroutine(self._run_for_worker(arguments, reply))
+            Deferred.fromCoroutine(self._reply_with(rid, self._work.run(arguments), reply))
         elif isinstance(arguments, Task):
             self._run_task(arguments, reply)
         elif isinstance(arguments, websocket_messages.Version):
@@ -282,26 +281,12 @@ class Session:
         self._started(1)
         contender.start()
 
-    def _unlock(self, arguments: Unlock, reply: Send) -> None:
-        def done(results: Sequence[Any]) -> None:
-            self._finished(1)
-            if problems := [each for each in results if isinstance(each, Refused | UringError)]:
-                reply(replies.refusal(arguments.rid, replies.to_error(problems[0]), self.encode))
-            else:
-                reply(
-                    replies.reply(arguments.rid, 200, {"held": results[0].succeeded}, self.encode)
-                )
-
-        self.engine.require(Permission("write", ((arguments.key(), b""),)))
-        self._started(1)
-        self.order.submit(self.engine, arguments.commands(), done)
-
-    async def _run_for_worker(self, command: Stopped | Leave, reply: Send) -> None:
+    async def _reply_with(self, rid: int, running: Awaitable[Any], reply: Send) -> None:
         self._started(1)
         try:
-            answer = replies.reply(command.rid, 200, await self._work.run(command))
+            answer = replies.reply(rid, 200, await running, self.encode)
         except Exception as problem:
-            answer = replies.refusal(command.rid, _as_error(problem))
+            answer = replies.refusal(rid, _as_error(problem), self.encode)
         self._finished(1)
         reply(answer)
 
@@ -319,8 +304,8 @@ class Session:
         subject = RINGS if type(task) in _MRING else None
         if isinstance(task, ChangingTask):
             fields: Any = task
-            call = call_of(fields.idempotency_key, fields.stamp)
-            running = self.order.run(partial(run_once, self.engine, task, call), subject, False)
+            once = partial(run_once, self.engine, task, fields.idempotency_key, fields.stamp)
+            running = self.order.run(once, subject, False)
         else:
             running = self.order.run(partial(task.run, self.engine), subject, True)
         self._started(1)
@@ -375,8 +360,8 @@ class Session:
 
     def _queue(self, arguments: Any, slot: Slot | None) -> None:
         """Queue a request, so that :meth:`_submit` can group it with others of the same type."""
-        request = arguments.request()
         is_read = isinstance(arguments, Read)
+        request = arguments.request() if is_read else arguments.request_for(self.engine)
         is_stale = is_read and arguments.is_stale()
         if self._queued and type(arguments) is not type(self._queued[0][0]):
             self._submit()

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
+from weakref import WeakValueDictionary
 
-from attrs import frozen
+from attrs import field, frozen
 from twisted.internet.defer import Deferred
 
 from uring.core.keyspace.commands import TxnResult
@@ -16,6 +17,7 @@ from uring.request_handlers.websocket.command_order import CommandOrder
 from uring.request_handlers.websocket.subscriptions import Subscriptions
 from uring.request_handlers.websocket.work.membership import Membership, not_owned
 from uring.request_handlers.websocket.work.messages import Join, Leave, Stopped
+from uring.request_handlers.websocket.work.worker_keys import WorkerKeys
 
 
 @frozen
@@ -23,6 +25,10 @@ class WorkCommands:
     _streams: Subscriptions
     _order: CommandOrder
     _clock: Any
+    _joined: WeakValueDictionary[WorkerKeys, Membership] = field(
+        factory=WeakValueDictionary, init=False
+    )
+    """Each worker's latest membership, which may have ended."""
 
     def join(self, given: Join, on_reply: Callable[[], None]) -> Membership:
         """Return a new membership, which the caller starts."""
@@ -41,9 +47,12 @@ class WorkCommands:
             on_reply,
             partial(streams.cancel, given.rid),
         )
-        for rid, other in streams.by_rid.items():
-            if isinstance(other, Membership) and other.keys == membership.keys:
-                raise Conflict(f"this worker already has the Join with the rid {rid}; Cancel that")
+        other = self._joined.get(membership.keys)
+        if other is not None and streams.by_rid.get(other.rid) is other:
+            raise Conflict(
+                f"this worker already has the Join with the rid {other.rid}; Cancel that"
+            )
+        self._joined[membership.keys] = membership
         streams.add(given.rid, membership)
         return membership
 

@@ -82,6 +82,10 @@ class Membership(Sink):
     def __attrs_post_init__(self) -> None:
         self.keys = WorkerKeys.of(self._given)
 
+    @property
+    def rid(self) -> int:
+        return self._given.rid
+
     def start(self) -> None:
         joining = Deferred.fromCoroutine(self._join())
         joining.addErrback(self.fail)

@@ -24,8 +24,13 @@ from uring.request_handlers.job_summary.all_jobs import list_sets
 from uring.request_handlers.job_summary.passes import JobPasses
 from uring.request_handlers.job_summary.summary import JobKind
 from uring.request_handlers.kv import Repeatable
-from uring.server.api.rest.conditional_requests import parse_call
-from uring.server.api.rest.parameters import ReadParameters, parse_query, refuse_unknown_parameters
+from uring.server.api.rest.conditional_requests import parse_call, refuse_conditions
+from uring.server.api.rest.parameters import (
+    ReadParameters,
+    parse_query,
+    refuse_body,
+    refuse_unknown_parameters,
+)
 from uring.utils.inputs.repeated_names import require_unique_names
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -59,7 +64,10 @@ class RouteTable:
         self._error_handlers: list[tuple[type[Exception], Callable[..., Any]]] = []
 
     def route(self, path: str, query: Collection[str] = (), **options: Any) -> Callable[[F], F]:
-        """Add a route.  Unless it only reads, it refuses parameters that ``query`` lacks."""
+        """Add a route.
+
+        Unless it only reads, it refuses conditional headers, and parameters that ``query`` lacks.
+        """
 
         advice = "remove it" if query else "other options go in the JSON body"
 
@@ -67,6 +75,7 @@ class RouteTable:
             @wraps(handler)
             def checked(routes: object, request: Request, **arguments: Any) -> Any:
                 refuse_unknown_parameters(request.uri, query, advice)
+                refuse_conditions(request.requestHeaders)
                 return handler(routes, request, **arguments)
 
             self._routes.append(
@@ -120,24 +129,30 @@ class Routes:
 
         If ``status`` is given, it replaces the HTTP status code of a successful response.
         """
+        _refuse_unread_body(request)
         if isinstance(arguments, Task):
             outcome = await self.outcome(request, arguments)
         elif isinstance(arguments, Read):
             (result,) = await read(self.engine, arguments.request(), stale=is_stale(request))
             outcome = arguments.outcome(result)
         else:
-            if isinstance(arguments, Repeatable) and (call := parse_call(request.requestHeaders)):
-                arguments = replace(arguments, idempotency_key=call.key, stamp=call.stamp)
-            (result,) = await write(self.engine, arguments.request())
+            if isinstance(arguments, Repeatable):
+                key, stamp = parse_call(request.requestHeaders)
+                arguments = replace(arguments, idempotency_key=key, stamp=stamp)
+            (result,) = await write(self.engine, arguments.request_for(self.engine))
             outcome = arguments.outcome(result)
         return respond(request, (status or outcome[0], *outcome[1:]))
 
     def outcome(self, request: Request, task: Task) -> Deferred[Outcome]:
         """Run ``task`` and return its outcome.  The task continues if the client disconnects."""
-        if isinstance(task, ReadingTask):
-            return shielded(Deferred.fromCoroutine(task.run(self.engine, is_stale(request))))
-        call = parse_call(request.requestHeaders) if isinstance(task, ChangingTask) else None
-        return shielded(Deferred.fromCoroutine(run_once(self.engine, task, call)))
+        _refuse_unread_body(request)
+        if isinstance(task, ChangingTask):
+            running = run_once(self.engine, task, *parse_call(request.requestHeaders))
+        elif isinstance(task, ReadingTask):
+            running = task.run(self.engine, is_stale(request))
+        else:
+            running = task.run(self.engine)
+        return shielded(Deferred.fromCoroutine(running))
 
     async def all_sets(self, request: Request, kind: JobKind) -> bytes:
         """Respond with a list of sets.  Headers give the summary's age, and count its omissions."""
@@ -145,6 +160,11 @@ class Routes:
         request.setHeader(b"Uring-Summary-Age", str(summary.age).encode())
         request.setHeader(b"Uring-Left-Out", b"%d" % len(summary.left_out))
         return as_json(request, 200, summary.jobs[kind])
+
+
+def _refuse_unread_body(request: Any) -> None:
+    if request.method not in (b"GET", b"HEAD"):
+        refuse_body(request.content.read())
 
 
 def is_stale(request: Request) -> bool:

@@ -16,13 +16,13 @@ from uring.core.auth.tokens import UNKNOWN_ID
 from uring.core.engine.interface import BackupSource
 from uring.errors import NotFound, UringError
 from uring.request_handlers.arguments import Arguments
-from uring.request_handlers.auth.tokens import AddToken, GetTokens, RemoveToken
+from uring.request_handlers.auth.tokens import AddToken, AddTokenOverTls, GetTokens, RemoveToken
 from uring.request_handlers.cluster import members
 from uring.request_handlers.cluster.revision import RaiseRevision
 from uring.request_handlers.encoding import replies
 from uring.request_handlers.encoding.decode import decode
 from uring.server.api.authentication import certificate_name
-from uring.server.api.rest.base_routes import Routes, as_json, body, respond, shielded
+from uring.server.api.rest.base_routes import Routes, as_json, body, shielded
 from uring.server.api.rest.parameters import parse_id, parse_query
 
 _log = Logger(namespace="uring.rest")
@@ -132,8 +132,9 @@ class ClusterRoutes(Routes):
 
     @app.route("/tokens", methods=["POST"])
     async def add_token(self, request: Request) -> bytes:
-        adding = body(request, AddToken).run(self.engine, certificate_name(request.transport))
-        return respond(request, await shielded(Deferred.fromCoroutine(adding)))
+        new = body(request, AddToken)
+        shown = certificate_name(request.transport)
+        return await self.run(request, new if shown is None else AddTokenOverTls(new, shown))
 
     @app.route("/tokens", methods=["GET"])
     async def list_tokens(self, request: Request) -> bytes:

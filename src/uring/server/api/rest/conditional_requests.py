@@ -17,11 +17,10 @@ from typing import Any
 from msgspec import Struct
 from twisted.web.http_headers import Headers
 
-from uring.core.keyspace.commands import Call, DeleteRange, Put
-from uring.core.keyspace.limits import ONCE_KEY_BYTES_MAX
+from uring.core.keyspace.commands import DeleteRange, Put
 from uring.core.keyspace.records import KeyValue
 from uring.errors import BadRequest
-from uring.request_handlers.conditions import EXISTS, Condition, call_of, conditional, repeatable
+from uring.request_handlers.conditions import EXISTS, Condition, check_key, conditional, repeatable
 
 HEADERS = (b"if-match", b"if-none-match", b"idempotency-key", b"idempotency-stamp")
 _ETAG = re.compile(r'"([0-9]{1,19})"')
@@ -42,9 +41,6 @@ class Conditions(Struct, frozen=True):
 
 def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
     """Parse a write's conditional headers.  Raises BadRequest if a header is invalid."""
-    once = _single(headers, b"idempotency-key")
-    if once is not None and not 0 < len(once.encode()) <= ONCE_KEY_BYTES_MAX:
-        raise BadRequest(f"an Idempotency-Key must have 1 to {ONCE_KEY_BYTES_MAX} bytes")
     match = _single(headers, b"if-match")
     none_match = _single(headers, b"if-none-match")
     if match is not None and none_match is not None:
@@ -65,16 +61,29 @@ def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
                 'If-Match must be * or one revision in quotes, as the ETag shows it, such as "17"'
             )
         comparison = ("=", int(tag[1]))
-    return Conditions(comparison, once, _stamp(headers), lease)
+    return Conditions(comparison, *parse_call(headers), lease)
 
 
-def parse_call(headers: Headers) -> Call | None:
-    """Return the Idempotency-Key and Idempotency-Stamp headers as a Call.
+def refuse_conditions(headers: Headers) -> None:
+    """Raise BadRequest if a request that changes more than one key has a conditional header."""
+    if headers.hasHeader(b"if-match") or headers.hasHeader(b"if-none-match"):
+        raise BadRequest(
+            "only a single key has a revision, so omit If-Match and If-None-Match; a transaction "
+            "or a batch takes its conditions in the body"
+        )
 
-    Return None if there is no Idempotency-Stamp.  Raises BadRequest if a header is invalid.
-    """
-    stamp = _stamp(headers)
-    return None if stamp is None else call_of(_single(headers, b"idempotency-key"), stamp)
+
+def parse_call(headers: Headers) -> tuple[str | None, int | None]:
+    """Return the headers Idempotency-Key and Idempotency-Stamp, or raise BadRequest."""
+    call = _single(headers, b"idempotency-key"), _stamp(headers)
+    check_key(*call)
+    return call
+
+
+def refuse_call(headers: Headers, advice: str) -> None:
+    """Raise BadRequest if a request that cannot be deduplicated has an idempotency key."""
+    if any(parse_call(headers)):
+        raise BadRequest(f"this route cannot obey the header Idempotency-Key; {advice}")
 
 
 def _stamp(headers: Headers) -> int | None:

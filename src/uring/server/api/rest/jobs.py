@@ -8,7 +8,6 @@ from attrs import define
 from msgspec import Struct
 from twisted.web.http import Request
 
-from uring.errors import BadRequest
 from uring.request_handlers.arguments import Arguments
 from uring.request_handlers.assignments import AddItem, GetAssignment, GetAssignments, RemoveItem
 from uring.request_handlers.auth.authorization import Guard
@@ -30,8 +29,6 @@ from uring.request_handlers.timers.search import ListTimers, Search
 from uring.request_handlers.timers.setting import NewTimer, SetTimer
 from uring.server.api.rest.base_routes import Routes, as_json, body, is_stale
 from uring.server.api.rest.parameters import job_name_in, name_in, parse_query
-
-_EMPTY_BODIES = (b"", b"{}", b"null")
 
 
 class ItemQuery(Struct, frozen=True):
@@ -111,12 +108,10 @@ class JobRoutes(Routes):
 
     @app.route("/timers/<name>/pause", methods=["POST"])
     async def pause_timers(self, request: Request, name: str) -> bytes:
-        _refuse_options(request)
         return await self.run(request, PauseTimers(job_name_in(request), self._caller()))
 
     @app.route("/timers/<name>/resume", methods=["POST"])
     async def resume_timers(self, request: Request, name: str) -> bytes:
-        _refuse_options(request)
         return await self.run(request, ResumeTimers(job_name_in(request)))
 
     @app.route("/timers/<name>/cancel-many", methods=["POST"])
@@ -149,9 +144,3 @@ class JobRoutes(Routes):
     def _caller(self) -> str:
         token = self.engine.token if isinstance(self.engine, Guard) else None
         return "dashboard or REST" + (f", token {token.name}" if token and token.name else "")
-
-
-def _refuse_options(request: Any) -> None:
-    """Raise BadRequest if the request may be meant for only some of the set's timers."""
-    if request.content.read().strip() not in _EMPTY_BODIES:
-        raise BadRequest("this route acts on the whole set, and takes no options")

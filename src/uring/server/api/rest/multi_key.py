@@ -9,7 +9,6 @@ from twisted.internet.task import deferLater
 from twisted.web.http import Request
 
 from uring.core.engine.requests import write
-from uring.errors import BadRequest
 from uring.request_handlers import idempotent_tasks, kv
 from uring.request_handlers.conditions import repeatable
 from uring.request_handlers.encoding import replies
@@ -17,7 +16,7 @@ from uring.request_handlers.prefix_deletion import DeletePrefix
 from uring.request_handlers.websocket.session import run_commands
 from uring.server.api.http.large_bodies import send_pieces
 from uring.server.api.rest.base_routes import Routes, as_json, body, is_stale, respond, sized
-from uring.server.api.rest.conditional_requests import parse_conditions
+from uring.server.api.rest.conditional_requests import parse_call, refuse_call
 from uring.server.api.rest.parameters import parse_query
 
 
@@ -31,26 +30,18 @@ class MultiKeyRoutes(Routes):
 
     @app.route("/kv", methods=["POST"])
     async def run_commands(self, request: Any) -> bytes:
+        refuse_call(request.requestHeaders, "omit it, and give each command an idempotency_key")
         running = run_commands(self.engine, self.limits, is_stale(request), request.content.read())
         return sized(request, replies.JSON, await running)
 
     @app.route("/kv", methods=["DELETE"], query=("prefix", "limit"))
     async def delete_prefix(self, request: Any) -> bytes:
-        if request.content.read().strip():
-            raise BadRequest("this route takes no body; give prefix and limit in the query")
-        if parse_conditions(request.requestHeaders).comparison:
-            raise BadRequest("only a single key has a revision; omit If-Match and If-None-Match")
         return await self.run(request, parse_query(request.uri, DeletePrefix))
 
     @app.route("/txn", methods=["POST"])
     async def transact(self, request: Any) -> bytes | None:
-        conditions = parse_conditions(request.requestHeaders)
-        if conditions.comparison:
-            raise BadRequest(
-                "a transaction takes its conditions from the body; omit If-Match and If-None-Match"
-            )
         txn = body(request, kv.TxnBody)
-        command = repeatable(txn.request(), conditions.idempotency_key, conditions.stamp)
+        command = repeatable(txn.request(), *parse_call(request.requestHeaders))
         (result,) = await write(self.engine, command)
         if txn.size(result) <= replies.PIECES_BYTES:
             return respond(request, txn.outcome(result))

@@ -15,6 +15,7 @@ from uring.request_handlers.encoding.decode import convert
 from uring.utils.inputs.misspellings import quoted
 
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
+_EMPTY_BODY = re.compile(rb"\s*+(?:\{\s*+\}|null)?\s*+")
 
 
 class ReadParameters(Struct, frozen=True):
@@ -59,6 +60,18 @@ def refuse_unknown_parameters(uri: bytes, known: Collection[str], advice: str) -
         if name not in known and name != "consistency":
             takes = f"only {' and '.join(known)}" if known else "no parameters"
             raise BadRequest(f"this route takes {takes} in its query, not {quoted(name)}; {advice}")
+
+
+def refuse_body(body: bytes) -> None:
+    """Raise BadRequest if a request that changes something has a body that its route ignores.
+
+    That body may be meant to narrow the change.  Some libraries always send an empty object.
+    """
+    if not _EMPTY_BODY.fullmatch(body):
+        raise BadRequest(
+            "this route takes no body, and would ignore its fields; send the request without one, "
+            "or see GET /openapi.json for the route that has such options"
+        )
 
 
 def text_after(uri: bytes, prefix: bytes) -> str:

@@ -13,6 +13,7 @@ from uring.core.rate_limits.errors import RateLimited
 from uring.errors import TooManyRequests
 from uring.request_handlers.rate_limits import Acquire, RateLimits
 from uring.server.api.rest.base_routes import Routes, as_json, body, refuse
+from uring.server.api.rest.conditional_requests import refuse_call
 from uring.server.api.rest.parameters import job_name_in
 from uring.utils.runtime.twisted import TwistedRuntime
 
@@ -30,6 +31,8 @@ class RateLimitRoutes(Routes):
     @app.route("/rate-limits/<name>/acquire", methods=["POST"])
     async def acquire(self, request: Request, name: str) -> bytes:
         """If the client disconnects, klein cancels the wait, and the call is not counted."""
+        # One transaction serves many callers, so it cannot carry their keys.
+        refuse_call(request.requestHeaders, "omit it, and expect a retry to count as another call")
         name = job_name_in(request)
         try:
             await self._rate_limits.acquire(name, body(request, Acquire))

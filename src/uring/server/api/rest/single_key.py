@@ -42,6 +42,7 @@ from uring.server.api.rest.conditional_requests import (
 from uring.server.api.rest.parameters import (
     ReadParameters,
     parse_query,
+    refuse_body,
     refuse_unknown_parameters,
     text_after,
 )
@@ -135,6 +136,7 @@ class KeyResource(Resource):
                         )
                     self._cas(key, body, uri.startswith(b"/data/"), conditions, respond)
                 elif method == b"DELETE":
+                    refuse_body(body)
                     self._delete(key, conditions, respond)
                 elif method == b"PUT":
                     self._put(key, body, conditions, respond)
