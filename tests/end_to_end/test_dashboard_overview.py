@@ -57,12 +57,14 @@ class OverviewTests(BrowserTestCase):
     async def test_ring_nodes_whose_names_differ_at_the_end_can_be_told_apart(self):
         address = (await self.formed(1)).servers[0].address
         client = self.client(address)
+        await client.timers("mails").set("a", after=3600)  # its card makes the ring's narrow
         await client.set_ring_size(64)
         for number in range(7):
             await client.add_ring_node(f"cache-eu-west-{number}")
         await client.add_ring_node("cache" * 12)
         page = await self.opened(address)
         await self.until_in(page, "#loads", "cache-eu-west-6")
+        await self.until_in(page, "#timers", "mails")
         for size in DESKTOP, PHONE:
             await page.look_like(*size)
             self.assertEqual(await page.evaluate(CUT_NAMES), 0, size)
