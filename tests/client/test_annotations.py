@@ -1,6 +1,7 @@
 """Functions and data types with deferred annotations, type parameters and ``type`` aliases."""
 
 from dataclasses import dataclass
+from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 import pydantic
@@ -10,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from uring.client import InvalidType
 from uring.client.data_types import DataType
+from uring.client.data_types.round_trip import check_unchanged
 from uring.client.sync import Client
 from uring.integrations.sqlalchemy import Database
 from uring.testing import fresh_node
@@ -91,6 +93,11 @@ class DataTypeTests(SynchronousTestCase):
         ):
             data_type = DataType(kind)
             self.assertEqual(data_type.from_json(data_type.to_json(value)), value)
+
+    def test_the_values_of_any_mapping_are_compared(self):
+        """Python 3.15's frozendict is no dict, and neither is the mapping here."""
+        value, restored = (MappingProxyType({"a": it}) for it in (Leaf(1), {"number": 1}))
+        self.assertRaises(InvalidType, check_unchanged, value, restored, "data")
 
     def test_an_alias_that_refers_to_itself_is_refused_with_a_way_on(self):
         for kind in Json, list[Json], WithJson, Nested[int], Itself:

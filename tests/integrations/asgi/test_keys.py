@@ -1,6 +1,7 @@
 """How long a key stays, and what the application can do with it."""
 
 import asyncio
+import gc
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
 
@@ -246,6 +247,13 @@ class FailingLifespanTests(RouterTestCase):
         return self.events
 
     @slow
+    async def test_a_forwarded_request_can_finish_in_the_first_step_of_an_eager_task(self):
+        asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+        _, entry = await self.pair()
+        self.assertEqual((await entry.request("/rooms/k")).text, "a")
+        gc.collect()  # a task's exception is logged when the task is freed
+        self.assertEqual(self.log, "")
+
     async def test_a_key_cannot_forge_a_line_of_the_log_through_an_exception(self):
         @asynccontextmanager
         async def lifespan(owned):

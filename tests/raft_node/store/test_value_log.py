@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from tests.raft_node.store.base import DirectoryTestCase, run, sync, write
 from tests.selection import slow
@@ -13,7 +16,7 @@ from uring.raft_node.store.failures import DirectoryError, StoreDamaged
 from uring.raft_node.store.leveldb import flush
 from uring.raft_node.store.log import LogFlush
 from uring.raft_node.store.state import StateStore
-from uring.raft_node.store.value_log import MARK
+from uring.raft_node.store.value_log import MARK, open_values
 
 
 def append(state: StateStore, *indexes: int) -> None:
@@ -169,6 +172,12 @@ class ValueLogTests(DirectoryTestCase):
         self.patch(LogFlush, "write", write_much)
         self.patch(writer_module, "flush", check)
         self.state.sync().write()
+
+    def test_a_folder_that_cannot_be_listed_is_not_taken_for_an_empty_one(self) -> None:
+        append(self.state, 1)
+        sync(self.state)
+        with mock.patch.object(os, "scandir", side_effect=OSError(errno.EIO, "I/O error")):
+            self.assertRaises(OSError, open_values, self.path / "db", self.state.db)
 
     def test_damaged(self) -> None:
         """A wrong byte is noticed by the read, and a missing file by the start."""

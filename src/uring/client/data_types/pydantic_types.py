@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Mapping
 from functools import lru_cache, partial
 from typing import Any
 
@@ -90,7 +91,7 @@ def validate_dataclasses(value: Any) -> None:
         return
     if (names := field_names(value)) is not None:
         parts = [getattr(value, name, None) for name in names]
-    elif isinstance(value, dict):
+    elif isinstance(value, Mapping):
         parts = list(value.values())
     else:
         parts = list(value) if isinstance(value, list | tuple | set | frozenset) else []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -38,7 +39,7 @@ def check_unchanged(value: Any, restored: Any, place: str) -> None:
         is_same = type(value) is type(restored) or value == restored
         for name in names if is_same else ():
             check_unchanged(_field(value, name), _field(restored, name), f"{place}.{name}")
-    elif isinstance(value, dict) and isinstance(restored, dict):
+    elif isinstance(value, Mapping) and isinstance(restored, Mapping):
         is_same = value.keys() <= restored.keys()
         for key in value if is_same else ():
             check_unchanged(value[key], restored[key], f"{place}[{key!r}]")

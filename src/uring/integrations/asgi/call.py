@@ -6,6 +6,7 @@ import asyncio
 import math
 from collections.abc import Callable
 from copy import copy
+from typing import cast
 
 from uring.client.routers.failures import describe_failure, log_failure
 from uring.client.routers.live_key import LiveKey
@@ -83,8 +84,13 @@ class AppCall(Exchange, Use):
             self._threads.look()
             self.task.cancel()
 
+    def note_task(self) -> None:
+        """An eager task starts before ``create_task`` has returned it."""
+        self.task = cast("asyncio.Task[None]", asyncio.current_task())
+
     async def run(self, app: App, live: LiveKey) -> None:
         """Call the application, and then leave the key, which has admitted this call."""
+        self.note_task()
         self._live = live
         self._threads = Threads()
         self._threads.adopt_context()

@@ -98,6 +98,7 @@ class Forwarded:
     async def _serve(self, owners: Owners) -> None:
         request = self._request
         call = self._call
+        call.note_task()
         outcome: LiveKey | Refusal | None = owners.table.admit(self._key, call)
         if outcome is None:
             deadline = self._host.seconds() + request.seconds

@@ -30,7 +30,7 @@ from uring.raft_node.store.identity import Identity
 from uring.raft_node.store.leveldb import LevelDB, Readable, open_cursor, read, walk
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.manifest import find_torn_record
-from uring.utils.system.file_checks import exists, is_file
+from uring.utils.system.file_checks import exists, is_file, matching
 
 LOG = "log"
 STATE = "state"
@@ -160,7 +160,7 @@ def _open_copy(database: Path, copies: Path) -> closing[LevelDB]:
         _copy_database(database, copy)
     # Check the write-ahead logs for corruption first.  LevelDB mistakes a corrupt length field for
     # the end of the file, and would silently drop acknowledged entries.
-    for file in copy.glob("*.log") if database.name == LOG else ():
+    for file in matching(copy, "*.log") if database.name == LOG else ():
         find_torn_record(file)
     return closing(plyvel.DB(str(copy), paranoid_checks=True, compression=None))
 

@@ -14,7 +14,7 @@ from uring.raft_node.store.file_permissions import DIRECTORY_MODE
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.manifest import find_torn_record
 from uring.utils.system.durable_files import sync_directory
-from uring.utils.system.file_checks import exists
+from uring.utils.system.file_checks import exists, matching
 
 MIB = 1 << 20
 WRITE_BUFFER = 128 * MIB
@@ -116,10 +116,10 @@ def open_database(path: Path, *, create: bool = False) -> LevelDB:
     # Discard LevelDB's write-ahead log.  It is never synced, so any part of it may be missing after
     # a power cut, and LevelDB cannot always detect that.  Nothing is lost, because uring's own
     # journal has everything that was not flushed.
-    for log in path.glob("*.log"):
+    for log in matching(path, "*.log"):
         log.unlink()
     current = path / "CURRENT"
-    for manifest in path.glob("MANIFEST-*"):
+    for manifest in matching(path, "MANIFEST-*"):
         if exists(current) and current.read_bytes() == manifest.name.encode() + b"\n":
             torn = find_torn_record(manifest)
             if torn is not None:

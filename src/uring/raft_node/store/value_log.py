@@ -30,6 +30,7 @@ from uring.raft_node.store.leveldb import WRITE_BUFFER, Readable, open_cursor, s
 from uring.raft_node.store.records import APPENDED, APPENDED_END
 from uring.raft_node.store.state_cache import RECORD_OVERHEAD
 from uring.utils.system.durable_files import drop_cache, sync_data, sync_directory
+from uring.utils.system.file_checks import matching
 
 FILE_BYTES = 16 << 20
 """Once a value file has this many bytes, a new file is started after the next flush."""
@@ -240,7 +241,7 @@ def open_values(path: Path, db: Readable) -> ValueLog:
     """
     key, value = _newest(db)
     files = []
-    for name in sorted(path.glob(f"*{SUFFIX}")):
+    for name in sorted(matching(path, f"*{SUFFIX}")):
         file = ValueFile(name)
         if file.first > key[1:]:
             name.unlink()

@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import os
 import stat
+from pathlib import Path
 
 type PathName = str | os.PathLike[str]
 
@@ -22,6 +23,11 @@ def is_file(path: PathName) -> bool:
 
 def is_dir(path: PathName) -> bool:
     return stat.S_ISDIR(_mode(path) or 0)
+
+
+def matching(folder: Path, pattern: str) -> list[Path]:
+    """Like ``folder.glob``, which since Python 3.13 takes any error for an empty folder."""
+    return [each for each in folder.iterdir() if each.match(pattern)] if is_dir(folder) else []
 
 
 def _mode(path: PathName, follow_symlinks: bool = True) -> int | None:
