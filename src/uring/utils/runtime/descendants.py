@@ -8,7 +8,6 @@ older than any client.
 
 from __future__ import annotations
 
-import multiprocessing.reduction
 import os
 import sys
 from contextlib import suppress
@@ -34,9 +33,10 @@ class _Writers(list[_End]):
     """The writing ends of this process's pipe and of its ancestors' pipes."""
 
     def __reduce__(self) -> tuple[Any, ...]:
+        from multiprocessing.reduction import DupFd
+
         reading_end()  # a forked process has no pipe of its own yet
-        duplicate = multiprocessing.reduction.DupFd
-        return _inherit, ([duplicate(each.descriptor) for each in self if each.is_open()],)
+        return _inherit, ([DupFd(each.descriptor) for each in self if each.is_open()],)
 
 
 _writers = _Writers()
@@ -51,6 +51,8 @@ def _inherit(duplicates: list[Any]) -> _Writers:
 
 def reading_end() -> int:
     """Return the descriptor that hangs up.  The caller must not close it."""
+    from multiprocessing import current_process  # only Linux pays for the import
+
     pid = os.getpid()
     if pid in _readers and not _readers[pid].is_open():
         _readers.pop(pid, None)
@@ -59,7 +61,7 @@ def reading_end() -> int:
         _writers.append(writer)
         _readers.setdefault(pid, reader)  # another thread may have been faster
     # The multiprocessing module copies this dictionary into each new child process.
-    getattr(multiprocessing.current_process(), "_config", {})[__name__] = _writers
+    getattr(current_process(), "_config", {})[__name__] = _writers
     return _readers[pid].descriptor
 
 
