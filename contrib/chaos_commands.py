@@ -48,7 +48,7 @@ class Commands:
 
     def _client(self, *addresses: str) -> Client:
         return RestClient(
-            *addresses,
+            *(f"http://{each}" for each in addresses),
             reactor=self.reactor,
             timeout=PATIENCE_SECONDS,
             attempt_timeout=ANSWER_SECONDS,

@@ -11,13 +11,17 @@ from uring.client import Reply, Swap, WebSocketSession
 
 
 class RaftClient:
-    """Talks to one node; ``node_id`` is the node that :meth:`register` adds."""
+    """Talks to one node; ``node_id`` is the node that :meth:`register` adds.
+
+    ``scheme`` is "http://" or "https://".  Without one, the credentials decide, as for any client.
+    """
 
     def __init__(
         self,
         port: int = 8081,
         *,
         host: str = "127.0.0.1",
+        scheme: str = "",
         node_id: int | None = None,
         reactor: Any = None,
         timeout: float = 10.0,
@@ -28,7 +32,7 @@ class RaftClient:
             reactor = default_reactor
         self.node_id = node_id
         self.address = f"{host}:{port}"
-        self.rest = RestClient(self.address, reactor=reactor, timeout=timeout, retry=False)
+        self.rest = RestClient(scheme + self.address, reactor=reactor, timeout=timeout, retry=False)
         self.ws: WebSocketSession | None = None
         self._reactor = reactor
 

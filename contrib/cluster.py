@@ -95,7 +95,11 @@ class Cluster(local.Cluster):
     def client_of(self, server: UringServer) -> RaftClient:
         """Return a client of one node."""
         return RaftClient(
-            server.port, host=server.host, node_id=server.node_id, reactor=self._reactor
+            server.port,
+            host=server.host,
+            scheme="http://",
+            node_id=server.node_id,
+            reactor=self._reactor,
         )
 
     @classmethod

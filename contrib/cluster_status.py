@@ -28,7 +28,9 @@ class ClusterStatus:
         self.paused: set[int] = set()
         """Those that stand still, as they were told to: they are not asked."""
         self.clients = {
-            node: RestClient(server.address, reactor=reactor, timeout=ANSWER_SECONDS, retry=False)
+            node: RestClient(
+                f"http://{server.address}", reactor=reactor, timeout=ANSWER_SECONDS, retry=False
+            )
             for node, server in self.servers.items()
         }
 

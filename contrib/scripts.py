@@ -54,7 +54,7 @@ def monitor() -> None:
     """Print every event as one line of JSON, from whichever of the nodes named can be reached."""
     if "-h" in sys.argv or "--help" in sys.argv:
         sys.exit("usage: bin/monitor [HOST:PORT ...]   (127.0.0.1:8081 by default)")
-    addresses = sys.argv[1:] or ["127.0.0.1:8081"]
+    addresses = sys.argv[1:] or ["http://127.0.0.1:8081"]
     react(lambda reactor: Deferred.fromCoroutine(_monitor(reactor, addresses)))
 
 

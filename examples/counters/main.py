@@ -32,7 +32,9 @@ def parser() -> argparse.ArgumentParser:
     """Return the command line."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("name", help="the node's name in the ring")
-    parser.add_argument("--cluster", default="127.0.0.1:8080", help="HOST:PORT[,HOST:PORT...]")
+    parser.add_argument(
+        "--cluster", default="http://127.0.0.1:8080", help="HOST:PORT[,HOST:PORT...]"
+    )
     parser.add_argument("--data", type=Path, help="directory of the counts (mring-node-NAME)")
     parser.add_argument("--http", type=int, default=0, help="port for clients")
     parser.add_argument("--port", type=int, default=0, help="port for other nodes")

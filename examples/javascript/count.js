@@ -2,7 +2,9 @@
 //
 //     URING_ENDPOINTS=127.0.0.1:8081,127.0.0.1:8082 node examples/javascript/count.js
 
+import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import { setDefaultCACertificates } from "node:tls";
 
 import { runWorker } from "./worker.js";
 
@@ -23,11 +25,13 @@ async function count(task) {
 const stopping = new AbortController();
 for (const name of ["SIGINT", "SIGTERM"]) process.once(name, () => stopping.abort());
 
-const addresses = (process.env.URING_ENDPOINTS ?? "127.0.0.1:8081").split(",");
+const { URING_ENDPOINTS = "http://127.0.0.1:8081", URING_TOKEN, URING_CA } = process.env;
+if (URING_CA) setDefaultCACertificates([readFileSync(URING_CA)]);
 await runWorker(
   {
-    endpoints: addresses.map((each) => new URL("/uring", /:\/\//.test(each) ? each : `ws://${each}`)),
-    accessToken: process.env.URING_TOKEN,
+    endpoints: URING_ENDPOINTS.split(",").map((each) => each.trim()),
+    accessToken: URING_TOKEN,
+    tls: Boolean(URING_CA),
     signal: stopping.signal,
     partitions: "counters",
     count: 4,

@@ -14,17 +14,25 @@ const TRUSTED_SHARE = 0.9; // of the TTL, because the nodes' clocks may run fast
 /**
  * Calls `work(task)` for each partition or item that this process gets, until `signal` is aborted.
  *
- * `endpoints` are URLs such as "ws://127.0.0.1:8081/uring", and `grace` is that of Leave.  The
- * other options go to Join.  Rejects if a node refuses them, or the access token.
+ * `endpoints` are "https://HOST:PORT", "http://HOST:PORT" or "HOST:PORT".  The last form means TLS
+ * if `tls` is true, and except on loopback, also with an `accessToken`.  `grace` is that of Leave.
+ * The other options go to Join.  Rejects if a node refuses them, or the access token.
  */
-export async function runWorker({ endpoints, accessToken, signal, grace, ...options }, work) {
-  const cluster = { endpoints: [...endpoints], accessToken };
+export async function runWorker({ endpoints, accessToken, tls, signal, grace, ...options }, work) {
+  const cluster = { endpoints: endpoints.map((each) => urlOf(each, accessToken, tls)), accessToken };
   let join = { ttl: 10, host: hostname(), pid: process.pid, ...options };
   while (!signal.aborted) {
     const membership = new Membership(cluster, join, work);
     await membership.run(signal, grace);
     join = { ...join, ...membership.legacy };
   }
+}
+
+function urlOf(endpoint, accessToken, tls) {
+  if (/:\/\//.test(endpoint)) return new URL("/uring", endpoint);
+  const host = new URL(`ws://${endpoint}`).hostname;
+  const isLoopback = /^(localhost|127(\.\d+){3}|\[::1\])$/.test(host);
+  return new URL(`${tls || (accessToken && !isLoopback) ? "wss" : "ws"}://${endpoint}/uring`);
 }
 
 /** A worker's time in the set, which lasts as long as one lease. */

@@ -5,8 +5,10 @@ from pathlib import Path
 from unittest.mock import patch
 
 from click.testing import CliRunner
+from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from contrib.certificates import Authority
 from tests.client.default_address import (
     TOKEN,
     has_received_token,
@@ -18,6 +20,8 @@ from uring.cli.commands import doctor
 from uring.cli.etcd_client import EtcdClient
 from uring.cli.main import main
 from uring.cli.settings import Settings, parse_endpoints
+from uring.client import Client
+from uring.client.configuration import ONE_MACHINE_VARIABLE, TESTING_VARIABLE
 from uring.client.internal import context_of
 from uring.core.diagnosis.cluster_view import ProbeResult
 from uring.etcd_engine.address import Login
@@ -31,7 +35,10 @@ class TokenSafetyTests(SynchronousTestCase):
     def uring(self, *words):
         return CliRunner().invoke(main, words, catch_exceptions=False)
 
-    def contacted(self, endpoints):
+    def authority(self):
+        return Authority.create(Path(self.mktemp()).absolute()).path
+
+    def contacted(self, endpoints, **settings):
         """Return where the probes connect to, if each node reports a member at b:1."""
         found = []
 
@@ -40,7 +47,7 @@ class TokenSafetyTests(SynchronousTestCase):
             return ProbeResult(address, named, nodes=({"address": "b:1"},))
 
         self.patch(node_probe, "_probe", probe)
-        settings = Settings(parse_endpoints(endpoints))
+        settings = Settings(parse_endpoints(endpoints), **settings)
         node_probe.probe_all(settings, settings.nodes, depth=1)
         return found
 
@@ -49,6 +56,47 @@ class TokenSafetyTests(SynchronousTestCase):
         self.assertEqual(self.contacted("127.0.0.1:1"), ["127.0.0.1:1", "https://b:1"])
         self.assertEqual(self.contacted("http://a:1"), ["a:1", "b:1"])
         self.assertEqual(self.contacted("http://127.0.0.1:1"), ["127.0.0.1:1", "b:1"])
+
+    def test_with_a_ca_http_on_loopback_does_not_allow_an_unencrypted_token_elsewhere(self):
+        ca = str(self.authority())
+        self.assertEqual(
+            self.contacted("http://127.0.0.1:1", ca=ca), ["127.0.0.1:1", "https://b:1"]
+        )
+        self.assertEqual(self.contacted("http://a:1", ca=ca), ["a:1", "b:1"])
+        client = Client("http://127.0.0.1:1", ca=ca, reactor=Clock())
+        members = context_of(client).transport.members
+        members.learn("127.0.0.1:1", "digest", ["b:1"])
+        self.assertEqual(members.endpoints, ["https://b:1"])
+
+    def test_a_ca_does_not_imply_tls_for_an_address_that_the_user_has_not_given(self):
+        os.environ["URING_CA"] = ca = str(self.authority())
+        for variable, value in ((ONE_MACHINE_VARIABLE, "127.0.0.1:1"), (TESTING_VARIABLE, "1")):
+            with patch.dict(os.environ, {"URING_ENDPOINTS": "127.0.0.1:1", variable: value}):
+                self.assertEqual(self.contacted("127.0.0.1:1", ca=ca)[0], "127.0.0.1:1")
+                self.assertEqual(Client(reactor=Clock()).address, "127.0.0.1:1")
+
+    def test_the_settings_files_ca_implies_tls_on_loopback_only_for_its_cluster_or_a_token(self):
+        def nodes(*words):
+            with patch.object(doctor, "examine", side_effect=KeyboardInterrupt) as examine:
+                self.uring(*words, "doctor")
+            return examine.call_args.args[0].nodes
+
+        ca = self.authority()
+        ca.with_name("token").write_text(TOKEN)
+        ca.with_name("config.toml").write_text(
+            f'endpoints = "127.0.0.1:1"\nca = "{ca}"\ntoken-file = "{ca.with_name("token")}"'
+        )
+        os.environ["URING_SETTINGS"] = str(ca.with_name("config.toml"))
+        self.assertEqual(nodes("-e", "127.0.0.1:2"), ("https://127.0.0.1:2",))
+        del os.environ["URING_TOKEN"]
+        self.assertEqual(nodes(), ("https://127.0.0.1:1",))
+        self.assertEqual(nodes("-e", "127.0.0.1:1"), ("https://127.0.0.1:1",))
+        self.assertEqual(nodes("-e", "127.0.0.1:2"), ("127.0.0.1:2",))
+
+    def test_a_ca_implies_tls_for_etcd_on_loopback_if_there_is_a_password(self):
+        settings = Settings(ca=str(self.authority()))
+        for login, used in ((Login("me", TOKEN), "https://127.0.0.1:1"), (None, "127.0.0.1:1")):
+            self.assertEqual(EtcdClient(settings, "127.0.0.1:1", login)._channel.endpoints, [used])
 
     def test_suggested_commands_name_a_scheme_so_that_they_work_with_a_token(self):
         del os.environ["URING_TOKEN"]

@@ -1,28 +1,16 @@
 """The worker for Node.js in examples/javascript, beside a real node."""
 
 import re
-import subprocess
 import time
 from pathlib import Path
-from unittest import SkipTest
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib import ROOT
 from tests.selection import slow
 from tests.support.nodes import running_nodes
-from tests.support.programs import Program, environment, find
+from tests.support.programs import Program, environment, find_node
 from tests.support.waiting import wait_until
-
-NODE_MAJOR = 26
-
-
-def find_node():
-    node = find("node")
-    version = subprocess.check_output([node, "--version"], text=True).strip()
-    if int(version[1:].split(".")[0]) < NODE_MAJOR:
-        raise SkipTest(f"the example needs Node.js {NODE_MAJOR}, but this is {version}")
-    return node
 
 
 def counts(worker, verb):

@@ -56,7 +56,7 @@ class CompletenessTests(SynchronousTestCase):
             for path in source.rglob("*.py")
             if CREATES.search(path.read_text("utf-8"))
         }
-        self.assertEqual(found, ENTRANCES.keys())
+        self.assertEqual(found, set(ENTRANCES))
         for names in ENTRANCES.values():
             for name in names:
                 self.assertIn(f"test_{name}_starts_from_the_clock", dir(NewClusterTests))

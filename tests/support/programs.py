@@ -15,6 +15,8 @@ import psutil
 from contrib import ROOT, SOURCE
 from tests.support.waiting import WAIT_SECONDS
 
+NODE_MAJOR = 26
+
 
 def find(program):
     """Return the path of a program.  Raises SkipTest if it is not installed.
@@ -145,3 +147,11 @@ def stop_all(programs, seconds=WAIT_SECONDS):
     for each in programs:
         each.process.terminate()
     return [each.process.wait(seconds) for each in programs]
+
+
+def find_node():
+    node = find("node")
+    version = subprocess.check_output([node, "--version"], text=True).strip()
+    if int(version[1:].split(".")[0]) < NODE_MAJOR:
+        raise SkipTest(f"the example needs Node.js {NODE_MAJOR}, but this is {version}")
+    return node

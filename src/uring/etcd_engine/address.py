@@ -54,7 +54,9 @@ class EtcdAddress:
     def endpoints(self) -> tuple[str, ...]:
         """The members' addresses, in the form that connections take."""
         has_credentials = any((self.login, self.ca, self.certificate))
-        return tuple(endpoint(each, has_credentials) for each in self.members)
+        # The CA may be meant for another cluster, so on loopback, it counts only for a password.
+        has_tls_files = self.login is not None and any((self.ca, self.certificate))
+        return tuple(endpoint(each, has_credentials, has_tls_files) for each in self.members)
 
     def with_defaults(self, ca: str | None, certificate: tuple[str, str] | None) -> EtcdAddress:
         """Return a copy that uses ``ca`` and ``certificate`` where the address specifies none."""

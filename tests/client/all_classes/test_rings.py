@@ -238,9 +238,10 @@ class RingTests(RingFixture):
         authority = Authority.create(self.volume / "authority")
         cert = authority.issue("worker", "127.0.0.1")
         options = {"cert": cert, "key": cert.with_suffix(".key")}
-        _, first_data = self.start_filled(client=self.new_client(ca=str(authority.path)), **options)
+        first, second = (self.new_client(f"http://{self.node}", ca=authority.path) for _ in "ab")
+        _, first_data = self.start_filled(client=first, **options)
         second_data = Pieces()
-        self.start_worker("b", second_data, self.new_client(ca=str(authority.path)), **options)
+        self.start_worker("b", second_data, second, **options)
         self.assertTrue(self.ring.wait(WAIT_SECONDS))
         self.assertEqual(len(second_data.data), SIZE // 2)
         self.assert_intact(first_data, second_data)

@@ -182,9 +182,9 @@ def copy(
     stores its data in etcd, use an address like etcd://10.0.0.1:2379.  With an etcd:// address and
     no PREFIX, rings are copied too.
 
-    With a login, CA or certificate, also from the settings file, these addresses use TLS unless
-    they are loopback.  To connect without TLS, write http://10.0.0.1:2379 or
-    etcd+http://10.0.0.1:2379.
+    With a login, CA or certificate, also from the settings file, these addresses use TLS.  On
+    loopback, that takes both a login and a CA.  To connect without TLS, write
+    http://10.0.0.1:2379 or etcd+http://10.0.0.1:2379.
 
     Existing keys are overwritten; other keys are kept.  Leased keys and partition assignments are
     skipped, because your programs recreate them.  Stop your programs before copying.  For less

@@ -19,7 +19,7 @@ from uring.core.diagnosis.cluster_view import ClusterView
 from uring.core.diagnosis.diagnose import diagnose
 from uring.core.diagnosis.findings import Finding, ordered
 from uring.core.diagnosis.processes import Process, find_listener, is_here
-from uring.utils.inputs.addresses import PLAIN, with_scheme
+from uring.utils.inputs.addresses import with_scheme
 from uring.utils.runtime.endpoints import host_and_port
 
 if TYPE_CHECKING:
@@ -97,9 +97,8 @@ def _reach(settings: Settings, address: str) -> str:
 
     Those options are no consent to send a token unencrypted, but an endpoint with http:// is.
     """
-    allows_plain = any(each.startswith(PLAIN) for each in settings.endpoints)
     sends_token = settings.has_token and not settings.withholds_token([address])
-    return with_scheme(address, sends_token and not allows_plain)
+    return with_scheme(address, sends_token and not settings.allows_plain)
 
 
 def examine(

@@ -15,6 +15,7 @@ from uring.cli.init.folders import ClusterFolder
 from uring.cli.local_cluster.server import NodeStopped, UringServer, default_reactor
 from uring.client import Client
 from uring.errors import UringError
+from uring.utils.inputs.addresses import PLAIN
 from uring.utils.inputs.files import read_secret
 
 POLL_SECONDS = 0.05
@@ -115,7 +116,7 @@ class Cluster:
         self.clients: list[Any] = [self.client_of(server) for server in self.servers]
 
     def client_of(self, server: UringServer) -> Any:
-        return Client(server.address, reactor=self._reactor, retry=False)
+        return Client(PLAIN + server.address, reactor=self._reactor, retry=False)
 
     async def start(self, timeout: float = START_SECONDS) -> None:
         """Start all nodes, and wait until each one responds to /status.

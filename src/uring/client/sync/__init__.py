@@ -98,7 +98,7 @@ class Client(BaseClient):
 
     :param endpoints: The nodes' addresses, as separate arguments or one comma-separated string.
         Each address is ``https://host:port``, ``http://host:port`` or ``host:port``.  The last form
-        uses TLS if the client has a token, CA or certificate, unless the host is loopback.  A DNS
+        uses TLS with a CA or certificate, and except on loopback, also with a token.  A DNS
         name can resolve to several nodes.  Pass ``etcd://host:port,host:port`` to use an etcd
         cluster instead of uring nodes, which needs the full uring package.  Defaults to
         ``URING_ENDPOINTS``, then the node in ``URING_NODE_DIR``, then the local ``uring up``

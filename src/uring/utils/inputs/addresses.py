@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from ipaddress import ip_address
 
 SECURE = "https://"
@@ -33,15 +34,27 @@ def without_scheme(text: str) -> str:
     return text if found is None else found[1]
 
 
-def with_scheme(address: str, has_credentials: bool) -> str:
+def with_scheme(address: str, has_credentials: bool, has_tls_files: bool = False) -> str:
     """Add the scheme that "host:port" implies, so that it means the same to every client.
 
-    With a token, password, CA or certificate, that is TLS.  A loopback address stays as it is,
-    because it never implies TLS.
+    With a token, password, CA or certificate, that is TLS.  A loopback address can be a tunnel to
+    a TLS port, so it means TLS if the user has given it together with a CA or certificate
+    (``has_tls_files``).  Otherwise, it stays as it is, and is unencrypted.
     """
-    if address.startswith((SECURE, PLAIN)) or is_loopback_address(address):
+    if address.startswith((SECURE, PLAIN)):
         return address
+    if is_loopback_address(address):
+        return SECURE + address if has_tls_files else address
     return (SECURE if has_credentials else PLAIN) + address
+
+
+def unencrypted(endpoints: Iterable[str], has_tls_files: bool) -> frozenset[str]:
+    """Return the endpoints whose http:// also allows an unencrypted token for the other members.
+
+    Beside a CA or certificate, a loopback address needs http:// anyway, so that allows nothing.
+    """
+    found = (each.removeprefix(PLAIN) for each in endpoints if each.startswith(PLAIN))
+    return frozenset(each for each in found if not (has_tls_files and is_loopback_address(each)))
 
 
 def is_loopback_address(address: str) -> bool:

@@ -16,12 +16,12 @@ _SECRETS = re.compile(r"[^/']+(?=@)|(?<=\?)[^']+|(?<=\.)[\w-]{40,}")
 """Matches where an invalid endpoint may have a secret: a login, a query, or a misplaced token."""
 
 
-def endpoint(text: str, has_credentials: bool = False) -> str:
+def endpoint(text: str, has_credentials: bool = False, has_tls_files: bool = False) -> str:
     """Return "host:port", or "https://host:port" for TLS, which is the form that connections take.
 
     Raises ValueError if ``text`` is invalid.
     """
-    return with_scheme(normalised(text), has_credentials).removeprefix(PLAIN)
+    return with_scheme(normalised(text), has_credentials, has_tls_files).removeprefix(PLAIN)
 
 
 def normalised(text: str) -> str:

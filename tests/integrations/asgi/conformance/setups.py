@@ -65,7 +65,7 @@ def _running(setup, directory):
     options = [ROOT_PATH_OPTIONS[setup.server], setup.root_path] if setup.root_path else []
     variables = _tls_variables(directory) if setup.has_tls else {}
     with ExitStack() as stack:
-        variables["URING_ENDPOINTS"] = stack.enter_context(fresh_node()).endpoint
+        variables["URING_ENDPOINTS"] = f"http://{stack.enter_context(fresh_node()).endpoint}"
         servers = [
             stack.enter_context(
                 AsgiServer(directory, name, target, *options, server=setup.server, **variables)
