@@ -175,7 +175,7 @@ class CommandTests(CommandTestCase):
         self.endpoints = cluster.servers[0].address
         await self.uring("bench", "--seconds", "5", "--reads", "0", "--size", "1000")
         self.assertEqual(await self.uring("list", "--keys"), "uring-bench/mine\n")
-        self.assertEqual(await self.uring("bench", "--clean"), "1 keys removed\n")
+        self.assertEqual(await self.uring("bench", "--clean"), "0 keys removed\n")
         await self.uring("bench", "--prefix", "", code=2)
         self.endpoints = f"127.0.0.1:{dead}"
         await self.uring("bench", "--seconds", "5", code=4)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import math
 import os
+import re
 import shlex
 from collections.abc import Iterator, Sequence
-from itertools import cycle
+from itertools import batched, cycle
 from random import random, randrange
 
 import click
@@ -22,6 +23,7 @@ from uring.cli.parameter_types import Duration, Size
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
+from uring.client.results import Item
 from uring.client.sync import Client
 from uring.client.transport.requests import authorization
 from uring.client.wrappers import core_of
@@ -32,6 +34,10 @@ from uring.utils.runtime.endpoints import endpoint
 
 PREFIX = "uring-bench/"
 SECONDS = 10.0
+_KEY_END = re.compile(r"[0-9a-f]{12}/[0-9]+\Z")
+"""The name of a run, and the number of one of its keys."""
+_FILLER = "x"
+_BATCH = 1000
 
 
 @click.command()
@@ -65,8 +71,9 @@ SECONDS = 10.0
     help="Prefix for the keys.  Each run appends a unique name to this prefix.",
 )  # fmt: skip
 @click.option(
-    "--clean", is_flag=True, help="Delete the keys that a killed benchmark left behind, then exit."
-)
+    "--clean", is_flag=True,
+    help="Delete the keys that a killed benchmark left under the prefix, and no others.",
+)  # fmt: skip
 @with_client
 def bench(
     client: Client,
@@ -90,12 +97,12 @@ def bench(
     if not prefix:
         raise click.UsageError("--prefix is empty: that would be every key")
     if clean:
-        click.echo(f"{threaded.run(remove_all(core_of(client), prefix))} keys removed")
+        click.echo(f"{_clean(client, prefix)} keys removed")
         return
     prefix += f"{os.urandom(6).hex()}/"
     load = Load(
         threaded.ThreadedRuntime(),
-        _requests(prefix, keys, "x" * size, reads / 100),
+        _requests(prefix, keys, _FILLER * size, reads / 100),
         window,
         count or math.inf,
         seconds or (math.inf if count else SECONDS),
@@ -133,6 +140,25 @@ def _client(runtime: Runtime, settings: Settings, nodes: Sequence[str]) -> Conne
         return connection
 
     return connect
+
+
+def _clean(client: Client, prefix: str) -> int:
+    """Delete the leftovers under a prefix that an application can share, and count them."""
+    leftovers = (item for item in client.keys(prefix) if _is_leftover(item, prefix))
+    deletes = (("Delete", {"key": it.key, "if_revision": it.revision}) for it in leftovers)
+    return sum(
+        reply.expect(200, 404, 412).code == 200
+        for batch in batched(deletes, _BATCH, strict=False)
+        for reply in client.batch(list(batch))
+    )
+
+
+def _is_leftover(item: Item, prefix: str) -> bool:
+    """The prefix is either the one that the run was given, or includes the run's name."""
+    end = _KEY_END.search(item.key)
+    if end is None or prefix not in (item.key[: end.start()], item.key.rstrip("0123456789")):
+        return False
+    return isinstance(item.value, str) and not item.value.strip(_FILLER)
 
 
 def _remove(client: Client, prefix: str) -> None:

@@ -32,7 +32,7 @@ from uring.client.sync import Client
     metavar="NUMBER",
     help="Use the state that has this number in `uring ring restore --list`.",
 )
-@click.option("--key", help="A key of the vnode.  This does not limit the rollback to that key.")
+@click.option("--key", help="A key of the vnode.  It needs --file, which names that key's files.")
 @click.option("--vnode", type=click.IntRange(0), metavar="NUMBER", help="The vnode's number.")
 @click.option(
     "--file",
@@ -83,6 +83,12 @@ def rollback(
         raise click.UsageError("pass either --before or --state")
     if key is not None and vnode is None:
         vnode = client.ring(name).number(key)
+        if not files:
+            raise click.UsageError(
+                f"--key needs --file, because {key!r} shares its vnode with other keys.  Add "
+                "--file with the path of its file or folder inside the vnode's folder.  To roll "
+                f"back all keys of that vnode, replace --key with --vnode {vnode}"
+            )
     elif key is not None or vnode is None:
         raise click.UsageError("pass either --key or --vnode")
     chosen = Rollback(name, backup, before, vnode, files, force, allow_absent, state)

@@ -33,5 +33,5 @@ def wrong_commands(site):
         yield refused(site, text, "recover", "--from", backup, "--lost", "b")
         yield refused(site, text, "rollback", "--from", backup, *now)
     rollback = "rollback", "--from", site.backup
-    yield refused(site, "before", *rollback, "--key", "ada", "--before", time.time() - 3600)
+    yield refused(site, "before", *rollback, "--vnode", 0, "--before", time.time() - 3600)
     yield refused(site, "matches 'typo'", *rollback, *now, "--file", "wal", "--file", "typo")
