@@ -41,6 +41,9 @@ class Rows:
     def drop(self, vnode: int) -> None:
         self.vnodes.pop(vnode, None)
 
+    def has_data(self, vnode: int) -> bool:
+        return bool(self.vnodes.get(vnode))
+
 
 class AsyncRows:
     def __init__(self, rows: Rows) -> None:
@@ -55,3 +58,6 @@ class AsyncRows:
 
     async def drop(self, vnode: int) -> None:
         self._rows.drop(vnode)
+
+    async def has_data(self, vnode: int) -> bool:
+        return self._rows.has_data(vnode)

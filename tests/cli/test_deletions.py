@@ -92,7 +92,7 @@ class NodeTestCase(SynchronousTestCase):
 
 class KeyTests(NodeTestCase):
     def stored(self):
-        return {item.key: item.value for item in self.client.keys()}
+        return {item.key: item.value for item in self.client.keys("")}
 
     @contextmanager
     def keeping(self):
@@ -112,6 +112,9 @@ class KeyTests(NodeTestCase):
             before = self.stored()
             self.uring(line, text=text)
             self.assertNotEqual(self.stored(), before)
+
+    def wait_for_exit(self):
+        wait_until(lambda: not any(it.lease for it in self.client.keys("")), "the worker's exit")
 
     def put(self, name):
         self.client.put(name, "old")
@@ -158,10 +161,11 @@ class KeyTests(NodeTestCase):
 
     def test_schedules_remove_keeps_other_schedules(self):
         def create(name):
-            schedule = self.client.schedule(name, every=3600)
-            schedule.start(lambda run: None)
-            schedule.pause()
-            schedule.stop()
+            with Client(self.endpoint, timeout=WAIT_SECONDS) as client:
+                schedule = client.schedule(name, every=3600)
+                schedule.start(lambda run: None)
+                schedule.pause()
+            self.wait_for_exit()
 
         self.check(create, "schedules remove a", NEIGHBOURS)
 
@@ -182,9 +186,11 @@ class KeyTests(NodeTestCase):
 
     def test_timers_keep_keeps_the_history_of_other_sets(self):
         def create(name):
-            timers = self.client.timers(name, keep=3600)
-            timers.set("one", after=0)
-            timers.run(lambda timer: timers.stop())
+            with Client(self.endpoint, timeout=WAIT_SECONDS) as client:
+                timers = client.timers(name, keep=3600)
+                timers.set("one", after=0)
+                timers.run(lambda timer: timers.stop())
+            self.wait_for_exit()
 
         self.check(create, "timers keep a 0", ["ab"])
 

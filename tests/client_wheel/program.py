@@ -95,6 +95,9 @@ class Pieces(dict):
     def drop(self, vnode):
         self.pop(vnode, None)
 
+    def has_data(self, vnode):
+        return vnode in self
+
 
 def use_ring(endpoint):
     from uring.client.sync import Client

@@ -27,6 +27,9 @@ class EmptyStorage:
     async def drop(self, vnode):
         pass
 
+    async def has_data(self, vnode):
+        return False
+
 
 ROWS = """[...document.querySelectorAll("#loads tbody tr")].map((row) => ({
   label: row.cells[0].innerText, color: row.querySelector(".chip").style.background,

@@ -33,6 +33,9 @@ class Files:
     def drop(self, vnode):
         self.path(vnode).unlink(missing_ok=True)
 
+    def has_data(self, vnode):
+        return self.path(vnode).exists()
+
 
 def join(ring, folder, name):
     return ring.join(Files(folder / name), worker=name, directory=folder / name / "ring")

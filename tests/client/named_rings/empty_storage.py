@@ -11,6 +11,9 @@ class Empty:
     async def drop(self, vnode):
         pass
 
+    async def has_data(self, vnode):
+        return False
+
 
 class EmptyStorage:
     def dump(self, vnode):
@@ -21,3 +24,6 @@ class EmptyStorage:
 
     def drop(self, vnode):
         pass
+
+    def has_data(self, vnode):
+        return False

@@ -287,15 +287,23 @@ class AbandonTests(FoundScenario):
         self.force()
         self.assertEqual((len(self.b.vnodes), len(self.stored(self.b))), (SIZE, SIZE))
 
-    def test_a_storage_without_has_data_starts_the_vnodes_empty(self):
+    def test_a_storage_without_has_data_is_refused(self):
+        self.put(self.c, {3: LEFTOVERS})
         self.patch(Storage, "has_data", property())
-        self.abandon_a_after_restoring_on_b()
-        self.settle()
-        self.assertEqual(self.stored(self.b).keys(), {2, 3})
+        error = self.assertRaises(TypeError, self.enter, self.c)
+        self.assertIn("Storage.has_data is missing", str(error))
+        self.assertEqual(
+            (self.stored(self.c), "c" in self.state().members), ({3: LEFTOVERS}, False)
+        )
 
 
 class DisposableDataTests(FoundScenario):
     hold = False
+
+    def test_a_storage_needs_no_has_data(self):
+        self.patch(Storage, "has_data", property())
+        self.enter(self.c)
+        self.until(lambda: self.c.vnodes)
 
     @slow
     def test_a_new_owner_drops_whatever_it_finds(self):

@@ -34,7 +34,7 @@ from uring.client.sync import Client
 from uring.integrations.asgi import RingRouter, Router, SessionRouter
 
 class Storage:
-    dump = load = drop = print
+    dump = load = drop = has_data = print
 
 async def start(app):
     events = asyncio.Queue()

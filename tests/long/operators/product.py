@@ -21,6 +21,7 @@ WAITS = {
         "SILENT_SECONDS": 3,
         "PROGRESS_SECONDS": 1,
         "BEHIND_SECONDS": 4,
+        "START_SECONDS": 4,
     },
     "client/problems.py": {"LINGER_SECONDS": 1},
     "cli/**/*orders/waiting.py": {"RETRY_SECONDS": 3},

@@ -33,7 +33,7 @@ class SeedTests(SynchronousTestCase):
     def test_one_machine_accounts_for_every_write(self):
         self.assert_passes(16, ONE)
 
-    def test_three_machines_account_for_every_write_despite_a_foreign_disk_and_a_copy(self):
-        steps = list(Plan.of_seed(1099, EVENTS).steps.values())
-        self.assertEqual(steps[:2], [["stranger"], ["copied cluster"]])
-        self.assert_passes(1099, THREE)
+    def test_three_machines_account_for_every_write_despite_foreign_workers_and_a_copy(self):
+        steps = list(Plan.of_seed(5180, EVENTS).steps.values())
+        self.assertEqual(steps, [["other backup"], ["stranger"], ["copied cluster"]])
+        self.assert_passes(5180, THREE)

@@ -19,11 +19,15 @@ class Storage:
         row = self.db.execute(query, (vnode, key)).fetchone()
         return row[0] if row else None
 
+    def has_rows(self, vnode):
+        query = "SELECT 1 FROM items WHERE vnode = ? LIMIT 1"
+        return self.db.execute(query, (vnode,)).fetchone() is not None
+
     def put(self, rows):
         with self.db:
             self.db.executemany("REPLACE INTO items VALUES (?, ?, ?)", rows)
 
-    # uring calls these three methods to move a vnode.
+    # uring calls these methods to move a vnode.
 
     async def dump(self, vnode):
         rows = self.db.execute("SELECT * FROM items WHERE vnode = ?", (vnode,)).fetchall()
@@ -36,3 +40,6 @@ class Storage:
     async def drop(self, vnode):
         with self.db:
             self.db.execute("DELETE FROM items WHERE vnode = ?", (vnode,))
+
+    async def has_data(self, vnode):
+        return self.has_rows(vnode)

@@ -43,6 +43,10 @@ class BlockingStorage:
         with self.opened() as storage, storage.db:
             storage.db.execute("DELETE FROM items WHERE vnode = ?", (vnode,))
 
+    def has_data(self, vnode):
+        with self.opened() as storage:
+            return storage.has_rows(vnode)
+
 
 class Server(ThreadingHTTPServer):
     request_queue_size = socket.SOMAXCONN

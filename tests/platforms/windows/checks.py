@@ -80,6 +80,9 @@ class Storage:
     async def drop(self, vnode):
         pass
 
+    async def has_data(self, vnode):
+        return False
+
 
 def answer(body):
     async def application(scope, receive, send):

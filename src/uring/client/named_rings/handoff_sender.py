@@ -122,7 +122,10 @@ class Handoffs:
         ready = {
             slot: name
             for slot, name in state.names.items()
-            if slot != session.slot and name in state.processes and self._is_reachable(name)
+            if slot != session.slot
+            and name in state.processes
+            and self._is_reachable(name)
+            and resources.may_send_to(state.processes[name].lease)
         }
         chosen = ""
         batch: list[int] = []

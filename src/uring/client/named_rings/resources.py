@@ -179,6 +179,8 @@ class Resources(LocalVnodes):
             self.gates.on_revoke = hooks.lose
         self.may_send = True
         """False while the worker's files may be outdated, which their receiver could not tell."""
+        self.may_send_to: Callable[[int], bool] = lambda lease: True
+        """Whether the worker with this lease would back the data up, if this one does."""
 
     def problems(self, text: str, topic: Topic = "") -> ProblemGroup:
         """Return a group for faults that neither a restart nor less traffic would fix."""

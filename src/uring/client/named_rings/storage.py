@@ -79,7 +79,7 @@ class BackupSource(Protocol):
 
 # -- how a FolderStorage finds the worker that calls it --------------------------------------------
 #
-# A program's wrapper may forward only ``dump``, ``load`` and ``drop``, recode the pieces, and use
+# A program's wrapper may forward only the protocol's methods, recode the pieces, and use
 # threads of its own.  Neither an attribute, a piece nor a context variable gets through that, so
 # the process keeps a list of its workers.
 
@@ -155,7 +155,7 @@ HANGING_SECONDS = 6.0
 
 
 class VnodeStorage(Protocol):
-    """The three methods through which uring moves your data.
+    """The methods through which uring moves your data.
 
     In asyncio and Twisted, define them with ``async def``.  In blocking code, they run in uring's
     threads.  Calls for different vnodes can overlap, but a call never overlaps another call or a
@@ -163,6 +163,7 @@ class VnodeStorage(Protocol):
 
     Also define ``has_data(vnode)``, which returns whether the storage has any data of a vnode.  It
     keeps a worker from deleting data that its directory does not know, such as restored files.
+    Without it, a worker can join only a ring with ``hold=False``.
 
     uring calls ``drop`` before the first ``load`` of each transfer, and loads the pieces in the
     order in which they were dumped.  Async methods run in your event loop, so move slow work to a

@@ -280,7 +280,8 @@ class RingWorker:
     async def _check_hold(self) -> None:
         resources = self._resources
         has_backup = backup_hook_of(self._storage) is not None
-        if self._options.directory is not None and not has_backup:
+        can_find_data = resources.storage.can_find_data
+        if self._options.directory is not None and can_find_data and not has_backup:
             return
         memory = resources.stored_state.memory
         hold = (await resources.follower.read()).record.hold if memory is None else memory.hold
@@ -288,6 +289,13 @@ class RingWorker:
             raise InvalidValue(
                 f"the ring {self._ring!r} holds the data of exited workers, so it needs a "
                 "directory; directory=None is for a ring that was created with hold=False"
+            )
+        if hold and not can_find_data:
+            raise InvalidType(
+                f"{type(self._storage).__name__}.has_data is missing, so this worker could delete "
+                "data that it does not know.  Add has_data(vnode), which returns whether the "
+                "storage has any data of that vnode.  Only a ring that was created with --no-hold "
+                "does without it"
             )
         if has_backup and not hold:
             raise InvalidValue(

@@ -102,6 +102,8 @@ class BackupReport(Stored, frozen=True):
     conflict: BackupConflict | None = None
     reads_patches: bool = False
     """Always written as true.  Beside a worker that lacks it, those of 0.20.0 write no patches."""
+    remembered_id: Annotated[str, Meta(max_length=64)] | None = None
+    """The ID of the backup that the worker has last opened at its ``backup=``, if any."""
 
     def age_at(self, now: float) -> float:
         """Return the age at a Unix time.  It keeps rising if the worker's reports stop."""

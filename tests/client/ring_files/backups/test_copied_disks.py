@@ -9,6 +9,7 @@ from tests.client.ring_files.backups.worker_support import WorkerTestCase
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.named_rings import worker
 from uring.client.ring_files.backups.worker_process import child_connection, worker_backup
+from uring.client.ring_files.backups.worker_process.receivers import Receivers
 from uring.client.wrappers import core_of
 
 
@@ -132,6 +133,7 @@ class OutdatedWorkerTests(OutdatedDiskTestCase):
             self.assertEqual(self.ring.owner(vnode=SIZE - 1).name, "b")
 
     def test_a_stored_verdict_holds_its_vnodes_while_the_backup_is_unreachable(self):
+        self.patch(Receivers, "may_receive", lambda *_: True)  # "b" has no backup
         with self.join("a"):
             keep = self.printed("rm ")
         self.backup.rename(self.base / "away")
@@ -143,6 +145,7 @@ class OutdatedWorkerTests(OutdatedDiskTestCase):
             self.assertTrue(self.ring.wait(WAIT_SECONDS))
 
     def test_a_backup_that_hangs_from_the_start_delays_moves_only_briefly(self):
+        self.patch(Receivers, "may_receive", lambda *_: True)  # "b" has no backup
         self.patch(worker_backup, "FIRST_LOOK_SECONDS", 0.2)
         self.patch(worker, "LAST_ROUND_SECONDS", 0)
         self.patch(child_connection, "STALL_SECONDS", 3600)

@@ -16,13 +16,11 @@ from tests.client.ring_files.backups.both_stores import InBucket
 from tests.client.ring_files.backups.support import (
     RING,
     SIZE,
-    add_note,
     notes,
     overwrite,
     restored_content,
 )
 from tests.client.ring_files.backups.worker_support import WorkerTestCase
-from tests.client.ring_files.folders import worker_program
 from tests.client.ring_files.folders.support import fill
 from tests.support.buckets.faults import refusal
 from tests.support.programs import environment
@@ -99,11 +97,12 @@ class LifetimeTests(WorkerTestCase):
 
     def test_each_call_of_the_storage_first_interrupts_the_backup(self):
         interrupted = set()
-        self.patch(worker_backup.Rounds, "interrupt", lambda _, vnode: interrupted.add(vnode))
+        patch = self.patch(worker_backup.Rounds, "interrupt", lambda _, it: interrupted.add(it))
         with self.join("a") as a:
+            patch.restore()
             self.write(a, 3, "one")
             interrupted.clear()
-            with self.join("b", backup=None):
+            with self.join("b"):
                 self.assertTrue(self.ring.wait(WAIT_SECONDS))
         self.assertEqual(interrupted, {2, 3})
 
@@ -137,24 +136,6 @@ class LifetimeTests(WorkerTestCase):
         cache.create(SIZE, hold=False)
         self.assert_fails(ValueError, "cannot have a backup", self.join("a", ring=cache).__enter__)
         self.assertEqual(os.listdir(self.backup), [])
-
-    def test_vnodes_move_to_a_worker_without_a_backup_and_are_backed_up_after_their_return(self):
-        with self.join("a") as a:
-            self.write(a, 3, "one")
-            wait_until(lambda: any(self.backup.glob("3/*-*")), "the backup's copy")
-            other = subprocess.Popen(
-                [sys.executable, worker_program.__file__, self.endpoint, self.base, "60"],
-                stdin=subprocess.PIPE,
-                stdout=subprocess.DEVNULL,
-            )
-            self.addCleanup(self.enterContext(other).kill)
-            wait_until(lambda: not (self.base / "a/vnodes/3/db").exists(), "the move")
-            self.assertIn("'b' of the ring 'files'", str(self.client.all_rings()[0]["findings"]))
-            add_note(self.base / "target/3/db", "two", "wal")
-            other.communicate(timeout=WAIT_SECONDS)
-            self.write(a, 3, "three")
-        self.restore("all")
-        self.assertEqual(notes(self.base / "all/3/db"), ["one", "two", "three"])
 
 
 class ReportTests(WorkerTestCase):
@@ -247,7 +228,7 @@ class ReportTests(WorkerTestCase):
 
 
 class BucketTests(InBucket, WorkerTestCase):
-    def test_a_failing_bucket_is_named_and_stops_no_request_and_no_move(self):
+    def test_a_failing_bucket_is_named_and_stops_no_request(self):
         self.patch(worker_reports, "OVERDUE_SECONDS_MIN", 0.5)
         with self.join("a") as a:
             wait_until(lambda: self.report_of("a").get("age") is not None, "the first round")
@@ -256,9 +237,9 @@ class BucketTests(InBucket, WorkerTestCase):
             self.wait_for_notice("the keys have expired")
             self.write(a, 3, "one")
             with self.join("b") as b:
+                self.proxy.handle = self.proxy.forward
                 self.assertTrue(self.ring.wait(WAIT_SECONDS))
                 self.write(b, 3, "two")
-                self.proxy.handle = self.proxy.forward
                 wait_until(lambda: not self.client.health().notices, "the problem's end")
         self.restore("all")
         self.assertEqual(notes(self.base / "all/3/db"), ["one", "two"])
@@ -336,6 +317,7 @@ class RecoveryTests(WorkerTestCase):
         self.assert_fails(Conflict, "the right backup: it has 0 of", self.join("b").__enter__)
 
     def test_vnodes_that_another_worker_has_backed_up_are_named(self):
+        core_of(self.a)._resources.may_send_to = lambda lease: True  # as in 0.20.0
         self.lose_b(backup=None)
         self.restore("b/vnodes", "--worker", "b")
         self.assertIn("a, not b, wrote the backup of vnodes 2-3", self.warnings)

@@ -300,3 +300,4 @@ class Compressing:
         self.dump = lambda vnode: map(zlib.compress, storage.dump(vnode))
         self.load = lambda vnode, piece: storage.load(vnode, zlib.decompress(piece))
         self.drop = storage.drop
+        self.has_data = storage.has_data

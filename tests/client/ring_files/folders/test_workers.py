@@ -73,7 +73,9 @@ class DamageTests(WorkersTestCase):
     def test_a_wrapped_asyncio_storage_refuses_the_damage_too(self):
         async def receive():
             storage = AsyncioFolderStorage(self.base / "target")
-            wrapper = SimpleNamespace(dump=storage.dump, load=storage.load, drop=storage.drop)
+            wrapper = SimpleNamespace(
+                dump=storage.dump, load=storage.load, drop=storage.drop, has_data=storage.has_data
+            )
             async with (
                 AsyncioClient(self.endpoint, timeout=WAIT_SECONDS) as client,
                 self.join(client.ring("files"), wrapper, "b"),

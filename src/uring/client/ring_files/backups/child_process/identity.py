@@ -33,6 +33,7 @@ from uring.client.ring_files.backups.shared.format import (
     BackupFolder,
     DiskSequence,
     Header,
+    Memory,
     Progress,
     check_ring,
     read_header,
@@ -66,12 +67,6 @@ from uring.utils.system.file_checks import exists
 # -- the right backup ------------------------------------------------------------------------------
 
 _ID_BYTES = 8
-
-
-class _Memory(Header, frozen=True, kw_only=True):
-    """A copy of the header, which can replace a damaged one, and where the worker has found it."""
-
-    folder: bytes
 
 
 class Identity:
@@ -113,7 +108,7 @@ class Identity:
             # If two clusters do this together, the first one's next check fails.
             header = msgspec.structs.replace(header, cluster=request.cluster)
             write_header(self._store, header)
-        current = _Memory(**msgspec.structs.asdict(header), folder=os.fsencode(self._backup))
+        current = Memory(**msgspec.structs.asdict(header), folder=os.fsencode(self._backup))
         if memory != current:
             replace_file(self._memory_path, msgspec.json.encode(current))
         return BackupFolder(self._store, header)
@@ -132,9 +127,9 @@ class Identity:
         if memory is not None and memory.id != header.id:
             os.unlink(self._memory_path)
 
-    def _read_memory(self) -> _Memory | None:
+    def _read_memory(self) -> Memory | None:
         with suppress(FileNotFoundError):
-            return decode(_Memory, Path(self._memory_path).read_bytes())
+            return decode(Memory, Path(self._memory_path).read_bytes())
         return None
 
     def _lost(self) -> BackupError:

@@ -63,6 +63,12 @@ class Header(Struct, frozen=True):
     """The *claim*: the ID of the only cluster that may write to the backup.  It can be empty."""
 
 
+class Memory(Header, frozen=True, kw_only=True):
+    """A worker's copy of the header, which can replace a damaged one, and where it was found."""
+
+    folder: bytes
+
+
 class Chunk(Struct, frozen=True, array_like=True, gc=False):
     offset: Annotated[int, Meta(ge=PATCH, le=1 << 62)]
     name: Annotated[str, Meta(pattern=r"\A[0-9]+-[0-9a-f]{64}\Z")]
