@@ -252,13 +252,13 @@ class FailureTests(PartitionsTestCase):
             raise KeyError
 
         self.start(self.jobs(30).run(fail))
-        self.begin("b", settle=0.1)
-        self.begin("c")
+        self.begin("b", settle=0.1, count=30)
+        self.begin("c", count=30)
         self.assertEqual(self.loads(), {"b": 10, "c": 10})
         self.pass_time(120.0)
         self.assertEqual(self.loads(), {"b": 15, "c": 15})
         self.assertEqual(len(self.began), 30)
-        self.begin("d")
+        self.begin("d", count=30)
         self.assertEqual(len(self.working), 30)
         self.assertGreater(self.loads()["d"], 5)
         self.flushLoggedErrors(KeyError)
@@ -274,8 +274,8 @@ class FailureTests(PartitionsTestCase):
             await self.work("a", part)
 
         self.start(self.jobs(30).run(work))
-        self.begin("b", settle=0.1)
-        self.begin("c")
+        self.begin("b", settle=0.1, count=30)
+        self.begin("c", count=30)
         self.pass_time(60.0)
         is_broken = False
         self.pass_time(500.0)

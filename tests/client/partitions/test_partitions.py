@@ -107,7 +107,7 @@ class SharingTests(PartitionsTestCase):
         self.begin("a", count=1)
         _, before = self.working[0]
         self.stop("a")
-        self.begin("b")
+        self.begin("b", count=1)
         _, present = self.working[0]
         self.assertGreater(present.token, before.token)
         self.done(present.put("result", "b"))
@@ -218,9 +218,9 @@ class CountTests(PartitionsTestCase):
     """The number of partitions."""
 
     def test_first_decides(self) -> None:
-        """The stored number is valid for workers that specify another one."""
+        """The stored number is valid for workers that specify one from before a resize."""
         self.begin("a", count=8)
-        self.begin("b", count=16)
+        self.begin("b", count=4)
         jobs, _ = self.running["b"]
         self.assertEqual((jobs.count, self.working[0][1].count), (8, 8))
         self.assertEqual(self.loads(), {"a": 4, "b": 4})

@@ -14,7 +14,9 @@ from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.engine.requests import read
 from uring.core.partitions.model import load, partitions_range
 from uring.core.partitions.move_history import read_moves
+from uring.core.recipes.partitions import PartitionKeys
 from uring.core.recipes.problems import PREFIX
+from uring.core.recipes.transactions import put_op
 from uring.errors import BadRequest, Forbidden, Unauthorized
 
 
@@ -151,21 +153,49 @@ class NamesakeTests(PartitionsTestCase):
 
 
 class CountTests(PartitionsTestCase):
-    def advice(self, name, stored, wanted):
+    def join(self, name, stored, declared):
         self.done(self.client.partitions(name, stored).read_count())
-        with capturedLogs() as events:
-            self.start(self.client.partitions(name, wanted).run(lambda part: Deferred()))
-        (line,) = [line for line in map(formatEvent, events) if f"not {wanted};" in line]
-        return line
+        return self.start(self.client.partitions(name, declared).run(lambda part: Deferred()))
 
-    def test_resize_to_a_multiple_is_advised(self):
-        self.assertIn("uring partitions resize 'my jobs' 6", self.advice("my jobs", 2, 6))
+    def refusal(self, name, stored, declared):
+        failure = self.failureResultOf(self.join(name, stored, declared), BadRequest)
+        keys = self.done(self.client.page(PartitionKeys(name).prefix)).items
+        self.assertEqual([each.key for each in keys], [PartitionKeys(name).count])
+        return str(failure.value)
 
-    def test_resize_that_would_be_refused_is_not_advised(self):
-        for name, stored, wanted in ("odd", 2, 5), ("fewer", 8, 4), ("assignments:a", 2, 8192):
-            line = self.advice(name, stored, wanted)
-            self.assertNotIn("uring partitions resize", line)
-            self.assertIn(f"a multiple of {stored}", line)
+    def test_a_higher_count_is_refused_until_the_set_is_resized(self):
+        self.assertIn("uring partitions resize 'my jobs' 6", self.refusal("my jobs", 2, 6))
+        self.done(self.client.partitions("my jobs").resize(6))
+        self.assertNoResult(self.join("my jobs", 6, 6))
+
+    def test_a_resize_that_would_be_refused_is_not_advised(self):
+        for name, stored, declared in ("odd", 2, 5), ("fewer", 8, 3):
+            text = self.refusal(name, stored, declared)
+            self.assertNotIn("uring partitions resize", text)
+            self.assertIn(f"give the worker the count {stored}", text)
+
+    def test_a_refused_background_worker_makes_its_process_unhealthy(self):
+        self.begin("a", count=4)
+        jobs = self.jobs(8)
+        jobs.start(print)
+        self.pass_time(1)
+        self.assertIn("has 4 partitions, not 8", str(check_health(jobs._context).problems))
+        self.flushLoggedErrors(BadRequest)
+
+    def test_items_accept_any_count(self):
+        self.done(self.client.assignments("bots", 4).partitions.read_count())
+        self.assertNoResult(self.start(self.client.assignments("bots", 8).run(print)))
+
+    def test_a_running_worker_does_not_return_to_a_set_with_fewer_partitions(self):
+        self.begin("a", count=4)
+        keys = PartitionKeys("jobs")
+        self.done(self.client.txn(then=[put_op(keys.count, "2")]))  # as after a restore
+        self.cluster.leave()
+        self.pass_time(2 * TTL)
+        self.cluster.away = False
+        self.pass_time(3)
+        health = check_health(self.running["a"][0]._context)
+        self.assertIn("has 2 partitions, not 4", str(health))
 
 
 class OutageTests(PartitionsTestCase):

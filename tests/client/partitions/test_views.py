@@ -83,7 +83,7 @@ class ViewTests(PartitionsTestCase):
 
         self.begin("a", worker="one", count=2)
         self.patch(self, "clean_up", clean_up)
-        self.begin("b", worker="two")
+        self.begin("b", worker="two", count=2)
         found = self.look()
         ((late,), unserved) = found["stopping"], found["unserved"]
         self.assertEqual((late["worker"], late["next"], unserved), ("one", "two", []))

@@ -1,5 +1,10 @@
 """The WebSocket protocol Work, for partitions."""
 
+from functools import partial
+from types import SimpleNamespace
+
+from msgspec.structs import replace
+
 from tests.server.api.work_support import JOIN, Worker, WorkTestCase
 from uring.core.auth.tokens import Token
 from uring.core.diagnosis.partitions_and_rings import check_partitions
@@ -7,6 +12,7 @@ from uring.core.engine.requests import write
 from uring.core.partitions import operator_actions, views
 from uring.errors import NoLeader, Unavailable
 from uring.request_handlers.auth.authorization import Guard
+from uring.request_handlers.websocket.work import worker_keys
 
 
 class JoinTests(WorkTestCase):
@@ -24,10 +30,39 @@ class JoinTests(WorkTestCase):
         self.assertEqual(self.report(1), {"seen": starts[0]["token"], "failing": []})
         self.assertEqual(worker.session.in_flight, 0)
 
-    def test_an_existing_set_keeps_its_count(self):
+    def test_a_set_accepts_a_count_from_which_it_could_have_been_resized(self):
         self.join(1)
-        self.assertEqual(self.join(2, count=8).joined["count"], 4)
+        self.assertEqual(self.join(2, count=2).joined["count"], 4)
         self.assertEqual(self.join(3, count=None).joined["count"], 4)
+
+    def test_any_other_count_is_refused(self):
+        self.join(1)
+        worker = self.connect(2)
+        for count in (3, 8):
+            self.assertEqual(self.assert_unchanged(partial(worker.join, ttl=5, count=count)), 400)
+        self.assertIn("uring partitions resize jobs 8", worker.error["detail"])
+
+    def read_stale_count(self, change):
+        """Let stale reads return ``change(items)``, as on a node that lags."""
+        read = worker_keys.read
+
+        async def lagging(engine, query, stale=False):
+            (found,) = await read(engine, query, stale=stale)
+            return [replace(found, items=change(found.items)) if stale else found]
+
+        self.patch(worker_keys, "read", lagging)
+
+    def test_a_node_that_has_not_seen_the_set_yet_still_checks_the_count(self):
+        self.join(1)
+        self.read_stale_count(lambda items: [])
+        self.assertEqual(self.connect(2).join(ttl=5, count=8), 400)
+        self.assertEqual(self.connect(3).join(ttl=5, count=4), 200)
+        self.assertEqual(list(self.stored().workers), [1, 3])
+
+    def test_a_node_that_has_not_seen_a_resize_yet_accepts_the_new_count(self):
+        self.join(1)
+        self.read_stale_count(lambda items: [SimpleNamespace(value=b"2")])
+        self.assertEqual(self.connect(2).join(ttl=5, count=4), 200)
 
     def test_a_new_set_needs_a_count(self):
         worker = self.connect(1)

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import shlex
-
 from uring.client.calls.keys import KeyCalls
 from uring.core.recipes.argument_checks import check_number
 from uring.core.recipes.assignments import count_max
-from uring.core.recipes.partition_workers import create_set
+from uring.core.recipes.partition_workers import can_resize, create_set
 from uring.core.recipes.partitions import COUNT_MAX, PartitionKeys
 from uring.core.recipes.transactions import compare, put_op
 from uring.errors import BadRequest, Conflict, NotFound
@@ -31,28 +29,13 @@ async def create(calls: KeyCalls, name: str, wanted: int | None) -> int:
     return wanted
 
 
-def _refusal(name: str, current: int, wanted: int) -> str | None:
-    """Return why the set cannot be resized to ``wanted``, or None if it can."""
-    most = count_max(name)
-    if 1 <= wanted <= most and wanted % current == 0:
-        return None
-    return f"the number must be a multiple of {current}, up to {most}"
-
-
-def advice(name: str, current: int, wanted: int) -> str:
-    """Return what to do about a worker that has asked for another number than the stored one."""
-    if (refusal := _refusal(name, current, wanted)) is not None:
-        return f"change the worker's count, because after a resize, {refusal}"
-    return f"to change this: uring partitions resize {shlex.quote(name)} {wanted}"
-
-
 async def resize(calls: KeyCalls, name: str, count: int) -> None:
     key = PartitionKeys(name).count
     present = await calls.get(key, detail=True)
     if present is None:
         raise NotFound(f"there are no partitions {name!r}; the first worker creates them")
-    if (refusal := _refusal(name, int(present.value), count)) is not None:
-        raise BadRequest(refusal)
+    if not can_resize(name, stored := int(present.value), count):
+        raise BadRequest(f"the number must be a multiple of {stored}, up to {count_max(name)}")
     done = await calls.txn([compare(key, "value", present.value)], [put_op(key, str(count))])
     if not done.succeeded:
         raise Conflict("another client has just changed the number of partitions; try again")

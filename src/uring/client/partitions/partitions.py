@@ -28,7 +28,7 @@ from uring.core.recipes.argument_checks import (
     check_text,
     check_timeout,
 )
-from uring.core.recipes.partition_workers import check_set_name
+from uring.core.recipes.partition_workers import check_declared_count, check_set_name
 from uring.core.recipes.partitions import partition_number
 from uring.errors import NotFound, UringError
 from uring.utils.runtime.base import Cancellable, Condition, Runtime, Task
@@ -393,17 +393,10 @@ class Partitions:
     async def _create_and_join(self) -> None:
         """Join for the first time, creating the set if it does not exist yet."""
         self._count = await partition_count.create(self._calls, self.name, self._wanted)
-        if self._wanted is not None and self._wanted != self._count:
-            self._runtime.log.warn(
-                "{name} has {count} partitions, not {wanted}; {advice}",
-                name=self.name,
-                count=self._count,
-                wanted=self._wanted,
-                advice=partition_count.advice(self.name, self._count, self._wanted),
-            )
         await self._join()
 
     async def _join(self) -> None:
+        check_declared_count(self.name, self._count, self._wanted)
         membership = Membership(
             self._context,
             self._calls,

@@ -6,6 +6,7 @@ A Python worker sends these transactions itself.  For a worker that uses the Web
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from typing import Any, Literal, TypeAlias
 
@@ -13,9 +14,11 @@ import msgspec
 from attrs import define, field, frozen
 
 from uring.core.recipes.argument_checks import check_length, check_number, check_text
+from uring.core.recipes.assignments import count_max, holds_items
 from uring.core.recipes.errors import InvalidValue
 from uring.core.recipes.partitions import COUNT_MAX, WEIGHT_MAX, PartitionKeys
 from uring.core.recipes.transactions import Transaction, compare, get_op, put_op
+from uring.errors import BadRequest
 
 NAME_LENGTH_MAX = 200
 GRACE_SECONDS = 30.0
@@ -45,6 +48,26 @@ def create_set(keys: PartitionKeys, count: int | None) -> Transaction:
     """Return the transaction that creates a set, or fails and reads the count that it has."""
     then = [] if count is None else [put_op(keys.count, str(count))]
     return Transaction([compare(keys.count, "created", 0)], then, [get_op(keys.count)])
+
+
+def can_resize(name: str, stored: int, wanted: int) -> bool:
+    return 1 <= wanted <= count_max(name) and wanted % stored == 0
+
+
+def check_declared_count(name: str, stored: int, declared: int | None) -> None:
+    """Raise BadRequest unless the set has a worker's count, or could have been resized from it.
+
+    A program that divides its work by another count would leave some of it undone.  Items do not
+    depend on the count.
+    """
+    if declared is None or stored % declared == 0 or holds_items(name):
+        return
+    advice = f"give the worker the count {stored}"
+    if can_resize(name, stored, declared):
+        advice += f", or run: uring partitions resize {shlex.quote(name)} {declared}"
+    else:
+        advice += f".  A set can grow only to a multiple of that, up to {count_max(name)}"
+    raise BadRequest(f"the set {name!r} has {stored} partitions, not {declared}; {advice}")
 
 
 @frozen

@@ -76,7 +76,9 @@ class WorkerKeys:
         engine.require(Permission("write", ranges))
 
 
-async def register(engine: Engine, order: CommandOrder, keys: WorkerKeys, given: Join) -> int:
+async def register(
+    engine: Engine, order: CommandOrder, keys: WorkerKeys, given: Join, is_stale: bool = True
+) -> int:
     """Create the worker, unless an earlier attempt did, and return its key's create revision."""
     count = given.count
     if keys.assignments is not None:
@@ -85,13 +87,17 @@ async def register(engine: Engine, order: CommandOrder, keys: WorkerKeys, given:
     options = Registration(given.worker, given.weight, given.zone, given.value, balance=balance)
     process = {"host": given.host, "pid": given.pid}
     text = options.encode("drained" if given.drained else "active", given.replaces, process)
+    compares = [compare(keys.worker, "created", 0)]
     if count is None:
         await _require_set(engine, keys)
+    elif keys.assignments is None:
+        revision = await _check_count(engine, keys, count, is_stale)
+        compares.append(compare(keys.of_set.count, "revision", revision))
     puts = [
         put_op(keys.worker, text, keys.lease),
         put_op(keys.report, Report().encode(), keys.lease),
     ]
-    txn = as_command(Transaction([compare(keys.worker, "created", 0)], puts, [get_op(keys.worker)]))
+    txn = as_command(Transaction(compares, puts, [get_op(keys.worker)]))
     if count is not None:
         create = as_command(partition_workers.create_set(keys.of_set, count))
         txn = replace(txn, then=(*txn.then, create))
@@ -103,10 +109,26 @@ async def register(engine: Engine, order: CommandOrder, keys: WorkerKeys, given:
     if result.succeeded:
         return result.revision
     earlier: Any = kv.found(result.results[0])
+    if earlier is None:  # the count has changed since it was checked
+        return await register(engine, order, keys, given, is_stale=False)
     about = decode(WorkerRecord, earlier.value) or WorkerRecord()
     if (about.name, about.host, about.pid) != (given.worker, given.host, given.pid):
         raise Conflict("another worker has joined with this lease; choose a new random lease ID")
     return earlier.create_revision
+
+
+async def _check_count(engine: Engine, keys: WorkerKeys, count: int, is_stale: bool) -> int:
+    """Return the revision of the set's count, or 0 for a new set.  Raises BadRequest."""
+    (found,) = await read(engine, Range(stored(keys.of_set.count)), stale=is_stale)
+    if not found.items:
+        return 0
+    try:
+        partition_workers.check_declared_count(keys.name, int(found.items[0].value), count)
+    except BadRequest:
+        if is_stale:  # this node may not have seen a resize yet
+            return await _check_count(engine, keys, count, is_stale=False)
+        raise
+    return found.items[0].mod_revision
 
 
 async def _require_set(engine: Engine, keys: WorkerKeys) -> None:
