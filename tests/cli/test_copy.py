@@ -7,6 +7,7 @@ import os
 import sys
 from collections.abc import Iterator
 from typing import Any
+from unittest.mock import Mock
 
 import treq
 from twisted.internet.utils import getProcessOutputAndValue
@@ -18,8 +19,10 @@ from tests.support.nodes import FROM_REVISION_1
 from tests.support.waiting import TEST_SECONDS
 from uring.cli import exit_codes
 from uring.cli.commands.copy import Copy
+from uring.cli.etcd_client import EtcdClient
+from uring.cli.settings import Settings
 from uring.core.etcd_protocol.messages import KeyValue
-from uring.errors import BadRequest
+from uring.errors import BadRequest, NotSupported
 from uring.testing import TestingNode, start_node
 
 ALL = {"key": "AA==", "range_end": "AA=="}
@@ -77,6 +80,15 @@ class RepeatedCopyTests(SynchronousTestCase):
         copy = Copy(Source(), target, b"", b"")
         copy.run()
         self.assertEqual((target.keys, copy.refused), ({b"a", b"z"}, {b"large": "too large"}))
+
+
+class RevisionTests(SynchronousTestCase):
+    def test_etcd_gets_no_futile_writes_towards_a_revision_from_the_clock(self) -> None:
+        target = EtcdClient(Settings(), "etcd://127.0.0.1:1", None)
+        self.patch(target, "call", Mock(side_effect=NotSupported("unknown method")))
+        self.patch(target, "put", Mock(side_effect=AssertionError))
+        reason = target.raise_revision(Mock(revision=6 * 10**12), seconds=1)
+        self.assertIn("only uring nodes can skip that far", reason)
 
 
 class CopyTests(TestCase):

@@ -13,6 +13,7 @@ from tests.end_to_end.partition_workers import WorkerTestCase
 from tests.selection import slow
 from tests.support.etcd import shared_etcd
 from tests.support.job_keys import given_up_keys, timer_keys
+from tests.support.nodes import FROM_REVISION_1
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client, LockTimeout
 from uring.core.recipes.transactions import put_op
@@ -199,7 +200,8 @@ class EtcdEngineTests(WorkerTestCase):
     async def test_copy(self) -> None:
         """Keys and rings are copied from a node to etcd while they change, and back."""
         self.endpoints = ""
-        first, second = await start_node(), await start_node()
+        # etcd can catch up only with a low revision.
+        first, second = await start_node(FROM_REVISION_1), await start_node()
         self.addCleanup(first.stop)
         self.addCleanup(second.stop)
         async with (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import time
 
 from twisted.internet.utils import getProcessOutputAndValue
 
@@ -10,6 +11,7 @@ from contrib import RaftClient
 from contrib.cluster import free_ports
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
+from uring.core.keyspace.successor_revision import clock_revision
 from uring.errors import PreconditionFailed
 
 
@@ -24,6 +26,7 @@ class RecoveryTests(ProcessTestCase):
         survivor = cluster.servers[0]
         for server in cluster.servers:
             await server.die()
+        highest = clock_revision(time.time())  # the lost members cannot have got any further
         words = [
             "-m",
             "uring",
@@ -56,6 +59,6 @@ class RecoveryTests(ProcessTestCase):
         rest = clients[1].rest
         self.assertEqual(await rest.get("key"), "new")
         self.assertEqual(set(await rest.members()), {1, 4, 5})
-        self.assertGreater(after, before + 2**32)
+        self.assertGreater(after, max(before, highest))
         with self.assertRaises(PreconditionFailed):
             await rest.put("key", "stale", revision=before)

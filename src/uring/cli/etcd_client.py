@@ -32,6 +32,8 @@ PAGE_KEYS = 100
 """The number of keys per page.  A whole page must fit in one transaction."""
 MARKER = b"uring-copy"
 """A scratch key that is written repeatedly to raise etcd's revision."""
+REACHABLE_GAP = 10**9
+"""Writing more often would take weeks.  A revision that started from the clock is far beyond it."""
 
 
 class EtcdClient:
@@ -131,7 +133,9 @@ class EtcdClient:
         # known revision.
         with suppress(UringError):
             self._transact(())
-        if self.revision < other.revision and (self.is_engine or other.is_engine):
+        if other.revision - self.revision > REACHABLE_GAP:
+            reason = "only uring nodes can skip that far, and only for the admin role"
+        elif self.revision < other.revision and (self.is_engine or other.is_engine):
             deadline = time.monotonic() + seconds
             while self.revision < other.revision and time.monotonic() < deadline:
                 self.put(self.keys, [m.KeyValue(key=MARKER)])
