@@ -258,16 +258,16 @@ def simulated_files(random: Random) -> Iterator[None]:
         patch.object(tombstones, "thread_time", itertools.count().__next__),
         patch_file_system(journal_module, JournalOs()),
         patch.object(FixedFiles, "of", lambda path: None),
-        patch.object(leveldb_module, "sync_directory", _sync_directory),
+        patch.multiple(leveldb_module, sync_directory=_sync_directory, matching=Place.glob),
         patch.object(directory_module, "sync_directory", _sync_directory),
         patch.object(directory_module, "create_file", _create_journal),
         patch.object(directory_module, "make_private", lambda *_: None),
-        patch.object(directory_module, "shutil", _Shutil),
+        patch.multiple(directory_module, shutil=_Shutil, exists=Place.exists),
         patch.object(directory_module, "os", _Os(random)),
         patch_file_system(value_log_module, ValueOs()),
-        patch.object(value_log_module, "sync_directory", _sync_directory),
+        patch.multiple(value_log_module, sync_directory=_sync_directory, matching=Place.glob),
         patch.object(snapshots_module, "sync_directory", _sync_directory),
-        patch.object(snapshots_module, "shutil", _Shutil),
+        patch.multiple(snapshots_module, shutil=_Shutil, exists=Place.exists),
     ):
         yield
 
