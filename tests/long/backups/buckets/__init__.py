@@ -15,8 +15,8 @@ directly to the server, so that they see more states.
   ``weed``, on the PATH or in the variable WEED.
 - ``planted``: bugs in the handling of failed PUTs, of strays and of remembered listings, which the
   comparison must find.  The same steps must pass without them.
-- ``outage``: the store refuses connections, hangs, and rejects the keys.  No request or move may
-  fail, the doctor must name each cause, and no secret may appear anywhere.
+- ``outage``: the store refuses connections, hangs, and rejects the keys.  No request and no
+  evacuation may fail, the doctor must name each cause, and no secret may appear anywhere.
 
 ``site.py`` starts the server and the proxy, and ``disturbance.py`` chooses the random faults.
 """

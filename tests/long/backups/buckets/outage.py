@@ -54,8 +54,9 @@ class Outages:
         begin(site, "a", "b")
         with steady_writes(site) as failures, repeating(self._note_command_lines):
             for (cause, outage), name in zip(OUTAGES.items(), "cde", strict=True):
+                site.add(name)
                 with outage(site.proxy):
-                    yield from self._move_and_diagnose(cause, name)
+                    yield from self._move_and_diagnose(cause)
                 site.restores.expect_every_write()
                 wait_until(lambda it=cause: it not in self._run("doctor"), "health", interval=1)
         yield no_failures(failures)
@@ -63,16 +64,15 @@ class Outages:
         site.restores.check()
         yield from self._check_secrets()
 
-    def _move_and_diagnose(self, cause, name):
+    def _move_and_diagnose(self, cause):
         site = self._site
         send_all(site, "write")
         written_at = time.time()
-        leaving, staying = (each.name for each in site.running)
-        site.add(name)
+        leaving, *staying = (each.name for each in site.running)
         site.remove(leaving)
         seconds = time.time() - written_at
-        has_moved = set(site.owners()) == {staying, name}
-        yield f"while {cause}, a worker is replaced in {seconds:.0f} s", has_moved
+        has_moved = set(site.owners()) == set(staying)
+        yield f"while {cause}, a worker is evacuated in {seconds:.0f} s", has_moved
         wait_until(lambda: cause in self._run("doctor"), f"the diagnosis {cause!r}", interval=1)
         yield "the reported time stays behind", min(site.restores.complete_at()) < written_at
         self._run("--json", "doctor")
