@@ -127,7 +127,12 @@ class NewClusterTests(SynchronousTestCase):
     def test_uring_up_starts_from_the_clock(self):
         port = free_ports(3)[0]
         with self.running(*URING, "up", f"--port={port}"):
-            self.assert_tokens_are_new(f"127.0.0.1:{port}")
+            self.assert_tokens_are_new(f"127.0.0.1:{port + 1}")
+        founder = self.folder / "uring-data/raft-leveldb-1"
+        shutil.rmtree(founder)
+        refusal = self.complete(*URING, "up", f"--port={port}").stderr
+        self.assertIn(f"{founder} has no data", refusal)
+        self.assertFalse(founder.exists())
 
     def test_uring_up_with_a_command_starts_from_the_clock(self):
         self.environment["URING_NODE_DIR"] = str(self.folder / "node")

@@ -48,6 +48,9 @@ from uring.client.local_cluster import (
     shared_directory_warning,
 )
 from uring.errors import UringError
+from uring.raft_node.store.directory import has_data
+from uring.raft_node.store.failures import DirectoryError
+from uring.server.recovery.recover import opened
 from uring.utils.inputs.files import read_text
 from uring.utils.runtime.endpoints import SECURE
 from uring.utils.runtime.tls_contexts import authorities
@@ -87,6 +90,7 @@ def run_three_nodes(settings: Settings, port: int | None, data_dir: Path, secure
                 if secure:
                     _create_secure(folder, port)
                 else:
+                    _require_founder(data_dir)
                     nodes = [_node(data_dir, number + 1, port + number) for number in range(NODES)]
                     options = _prepare_plain(data_dir)
         except (PortTaken, ValueError) as error:
@@ -106,6 +110,22 @@ def run_three_nodes(settings: Settings, port: int | None, data_dir: Path, secure
 
         click.echo(f"Starting {NODES} nodes ...")
         run_cluster(make, formed=formed)
+
+
+def _require_founder(data_dir: Path) -> None:
+    """Without its data, node 1 would create an empty cluster if it starts before the others."""
+    if has_data(founder := data_of(data_dir, 1)):
+        return
+    others = [data_of(data_dir, node_id) for node_id in range(2, NODES + 1)]
+    for node_id, data in enumerate(others, 2):
+        with suppress(DirectoryError, ValueError), opened(data, node_id) as directory:
+            if directory.identity.cluster_id:
+                raise Stop(
+                    exit_codes.FAILED,
+                    f"{founder} has no data, but node {node_id} belongs to a cluster; put it "
+                    "back.  To delete that cluster and start empty, run: "
+                    f"rm -rf {shlex.join(map(str, others))}",
+                )
 
 
 def _node(data_dir: Path, node_id: int, port: int) -> Node:
