@@ -6,6 +6,7 @@ The server provides the real implementations, and the simulator provides fakes.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
 from twisted.python.failure import Failure
@@ -23,6 +24,7 @@ T = TypeVar("T")
 class Directory(Protocol):
     """An open data directory; see :class:`uring.raft_node.store.directory.DataDirectory`."""
 
+    path: Path
     identity: Identity
     log: LogStore
     state: StateStore

@@ -91,8 +91,7 @@ async def register(
     if count is None:
         await _require_set(engine, keys)
     elif keys.assignments is None:
-        revision = await _check_count(engine, keys, count, is_stale)
-        compares.append(compare(keys.of_set.count, "revision", revision))
+        compares.append(await _check_count(engine, keys, count, is_stale))
     puts = [
         put_op(keys.worker, text, keys.lease),
         put_op(keys.report, Report().encode(), keys.lease),
@@ -117,18 +116,21 @@ async def register(
     return earlier.create_revision
 
 
-async def _check_count(engine: Engine, keys: WorkerKeys, count: int, is_stale: bool) -> int:
-    """Return the revision of the set's count, or 0 for a new set.  Raises BadRequest."""
+async def _check_count(engine: Engine, keys: WorkerKeys, count: int, is_stale: bool) -> Any:
+    """Return a comparison that holds while the set keeps its count.  Raises BadRequest.
+
+    It compares the value, because the keeper rewrites that key with every assignment.
+    """
     (found,) = await read(engine, Range(stored(keys.of_set.count)), stale=is_stale)
     if not found.items:
-        return 0
+        return compare(keys.of_set.count, "created", 0)
     try:
         partition_workers.check_declared_count(keys.name, int(found.items[0].value), count)
     except BadRequest:
         if is_stale:  # this node may not have seen a resize yet
             return await _check_count(engine, keys, count, is_stale=False)
         raise
-    return found.items[0].mod_revision
+    return compare(keys.of_set.count, "value", found.items[0].value.decode())
 
 
 async def _require_set(engine: Engine, keys: WorkerKeys) -> None:
