@@ -15,7 +15,7 @@ import click
 from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.cli.test_confirmations import NEED_NOT_ASK, all_commands
+from tests.cli.command_tree import NEED_NOT_ASK, all_commands
 from tests.client.ring_files.backups.support import RING, SIZE
 from tests.client.ring_files.backups.worker_support import WorkerTestCase
 from tests.support.waiting import WAIT_SECONDS, wait_until
