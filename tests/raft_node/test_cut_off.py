@@ -4,12 +4,11 @@ from tests.raft_node.base import NodeTestCase
 from tests.support.commands import get, put
 from tests.support.node_harness import ELECTION, TICK
 from uring.core.engine.callbacks import Retryable
-from uring.core.keyspace.commands import Once, RevokeWithin
+from uring.core.keyspace.commands import DeleteRange, Once, Revoke, RevokeWithin
 from uring.errors import NoLeader, OutcomeUnknown
 from uring.raft_node import engine
 from uring.raft_node.peers.messages import Forward
 from uring.raft_node.raft.messages import Heartbeat, ReadIndex
-from uring.request_handlers.websocket.messages import Unlock
 
 
 class CutOffTests(NodeTestCase):
@@ -39,9 +38,10 @@ class CutOffTests(NodeTestCase):
             self.assertEqual(list(map(type, write + read)), [OutcomeUnknown, NoLeader])
 
     def test_unlock(self):
-        """An Unlock can be repeated, also if its token has prefixes.  A revocation alone cannot."""
-        check, revoke = unlock = Unlock(rid=1, name="a", lease=7, token=2).commands()
-        requests = unlock, Retryable([check, RevokeWithin(7, (b"a",))]), [revoke]
+        """An Unlock can be repeated, whatever keys its lease has.  A revocation alone cannot."""
+        delete = DeleteRange(b"ka")
+        unlocks = (Retryable([delete, RevokeWithin(7, keys)]) for keys in ((), (b"ka",)))
+        requests = *unlocks, [Revoke(7)]
         answers = [], [], []
         for commands, found in zip(requests, answers, strict=True):
             self.follower.node.proposals.add(commands, found.extend)

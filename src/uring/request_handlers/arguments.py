@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal, TypeAlias
 
-from msgspec import Meta, Struct
+from msgspec import UNSET, Meta, Struct, UnsetType
 
 from uring.core.engine.interface import Engine
 from uring.core.keyspace.commands import Command, Query
@@ -125,3 +125,14 @@ class ChangingTask(Task, frozen=True):
         changed in between.  Return None to reject the retry with a conflict.
         """
         raise OutcomeUnknown(RESULT_UNKNOWN.reason)
+
+
+class ResumableTask(ChangingTask, frozen=True, kw_only=True):
+    """A task whose retry must tell the data that an earlier attempt has missed from newer data."""
+
+    began: int | UnsetType = UNSET
+    """The revision at which the first attempt began.  Only a request with a key has one."""
+
+    def subject(self) -> bytes:
+        """Return the name of any key that the task may write."""
+        raise NotImplementedError

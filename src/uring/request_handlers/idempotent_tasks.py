@@ -22,6 +22,7 @@ from typing import Any, cast
 
 import msgspec
 from attrs import define
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
 from uring.core.engine.callbacks import Check, Done
@@ -29,6 +30,7 @@ from uring.core.engine.interface import Engine
 from uring.core.engine.requests import write
 from uring.core.keyspace.commands import (
     Call,
+    DeleteRange,
     RaiseCounters,
     RevokeWithin,
     Stamped,
@@ -48,7 +50,7 @@ from uring.errors import (
     Unavailable,
     UringError,
 )
-from uring.request_handlers.arguments import ChangingTask, Outcome, Task
+from uring.request_handlers.arguments import ChangingTask, Outcome, ResumableTask, Task
 from uring.request_handlers.conditions import call_on, check_key
 
 _WEBSOCKET_FIELDS = ("rid", "idempotency_key", "stamp")
@@ -80,6 +82,8 @@ async def run_once(
     await engine.catch_up()  # a lagging node may have an expired stamp, or miss an earlier attempt
     call = call_on(engine, idempotency_key, stamp)
     is_claimed = await _claim(engine, task, call)
+    if isinstance(task, ResumableTask):
+        task = replace(task, began=await _first_revision(engine, task, call))
     attempt = _CallEngine(engine, call)
     try:
         outcome = await task.run(cast(Engine, attempt))
@@ -128,6 +132,17 @@ async def _claim(engine: Engine, task: Task, call: Call) -> bool:
     except OutcomeUnknown as error:
         raise Unavailable("the request could not be started in time; try again") from error
     return True
+
+
+async def _first_revision(engine: Engine, task: ResumableTask, call: Call) -> int:
+    """Return the revision of a transaction without an effect, which only one attempt runs.
+
+    The write in its unused branch keeps the engine from treating it as a query.
+    """
+    key = "\0began " + _digest(call.key.encode()).hex()
+    nothing = Txn((), (), (DeleteRange(task.subject()),))
+    (result,) = await write(engine, Stamped(key, nothing, call.stamp))
+    return int(result.revision)
 
 
 def _digest(data: bytes) -> bytes:

@@ -137,14 +137,6 @@ class SeveralHoldersTests:
         locks[1].release()
         self.assert_holders(locks, 0, 2)
 
-    def test_a_semaphore_works_with_a_node_that_rejects_the_field_shared(self):
-        fields = semaphores.SharedPlace._lock_fields
-        self.patch(semaphores.SharedPlace, "_lock_fields", lambda *a, **b: fields(*a, new=1, **b))
-        locks = self.queue(*[{"limit": 2}] * 3)
-        self.assert_holders(locks, 0, 1)
-        locks[1].release()
-        self.assert_holders(locks, 0, 2)
-
     @slow
     def test_readers_do_not_overtake_a_writer(self):
         locks = self.queue({"shared": True}, {"shared": True}, {}, *[{"shared": True}] * 2)

@@ -179,6 +179,6 @@ def _history():
     worker = {"partitions": "jobs", "count": 4, "worker": "w", "lease": WORKER_LEASE, "ttl": 600}
     cluster.do("Work Join", worker)
     cluster.do("POST /assignments/bots/add", {"item": "acme"})
-    cluster.store(schedule_keys("nightly", 60) | timer_keys("mail", "a", 60))
+    cluster.store(schedule_keys("nightly", 10**6) | timer_keys("mail", "a", 10**6))
     cluster.store(timer_keys("mail", "failed", -60, error="OSError", failed=True, attempts=1))
     return recorded

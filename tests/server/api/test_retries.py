@@ -26,6 +26,7 @@ SETS = {
     "schedules": "nightly",
     "timers": "mail",
 }
+LONG_AGO = {"If-Unmodified-Since": "Sat, 01 Jan 2000 00:00:00 GMT"}
 NEEDS_NO_STAMP = ("/kv/{key}", "/data/{key}", "/txn", "/assignments/", "Put", "Cas", "Txn")
 
 
@@ -158,12 +159,28 @@ class PageTests(EntranceTestCase):
             listing = self.cluster.do(f"GET /timers/mail/list?state={state}")
             self.assertEqual(listing["timers"], [], action)
 
+    def test_a_timer_that_fails_again_before_the_retry_is_not_retried_twice(self):
+        def fail(names):
+            for name in names:
+                self.cluster.store(timer_keys("mail", name, -60, error="E", failed=True))
+
+        self.patch(actions, "PAGE_TIMERS_MAX", 2)
+        fail("abcde")
+        counts, page = [], {"cursor": ""}
+        for names in ("ab", "cd", "e"):
+            request = "POST", "/timers/mail/retry-failed", {"cursor": page["cursor"]}
+            headers = {"Idempotency-Key": names}
+            counts.append(self.cluster.http(*request, headers)[1]["count"])
+            fail(names)
+            _, page = self.cluster.http(*request, headers)
+        self.assertEqual((counts, page["cursor"]), ([2, 2, 1], None))
+
 
 class ConditionTests(EntranceTestCase):
     @for_each(name for name in REQUESTS if " /" in name)
     def a_condition_or_an_unknown_field_prevents_the_change(self, name):
         request = Request(name)
-        for header in ({"If-Match": '"999"'}, {"If-None-Match": "*"}):
+        for header in ({"If-Match": '"999"'}, {"If-None-Match": "*"}, LONG_AGO):
             self.assert_refused(request, request.with_headers(header), 400, 412)
         if not isinstance(request.body, str | list):  # those are a raw value and a batch
             request.body = {**(request.body or {}), "if_revision": 999}

@@ -65,6 +65,8 @@ def _bad_request(error: Exception, shape: Any) -> BadRequest:
     for component in msgspec.json.schema_components([shape])[1].values() if name else ():
         if values := component.get("properties", {}).get(name, {}).get("enum"):
             text += f"; use one of {', '.join(values)}"
+    if text.endswith(("unknown field idempotency_key", "unknown field stamp")):
+        text += "; this command needs none, and REST takes it as a header"
     if text.startswith("Object") and text.endswith(".store"):
         text += "; a value is a string, so encode an object as JSON text first"
     return BadRequest(text)

@@ -22,7 +22,8 @@ from uring.core.keyspace.records import KeyValue
 from uring.errors import BadRequest
 from uring.request_handlers.conditions import EXISTS, Condition, check_key, conditional, repeatable
 
-HEADERS = (b"if-match", b"if-none-match", b"idempotency-key", b"idempotency-stamp")
+_CONDITIONS = (b"if-match", b"if-none-match", b"if-unmodified-since")
+HEADERS = (*_CONDITIONS, b"idempotency-key", b"idempotency-stamp")
 _ETAG = re.compile(r'"([0-9]{1,19})"')
 _STAMP = re.compile(r"[1-9][0-9]{0,18}")
 
@@ -41,6 +42,8 @@ class Conditions(Struct, frozen=True):
 
 def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
     """Parse a write's conditional headers.  Raises BadRequest if a header is invalid."""
+    if headers.hasHeader(b"if-unmodified-since"):
+        raise BadRequest("a key has no time of modification; send If-Match with its ETag instead")
     match = _single(headers, b"if-match")
     none_match = _single(headers, b"if-none-match")
     if match is not None and none_match is not None:
@@ -66,10 +69,10 @@ def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
 
 def refuse_conditions(headers: Headers) -> None:
     """Raise BadRequest if a request that changes more than one key has a conditional header."""
-    if headers.hasHeader(b"if-match") or headers.hasHeader(b"if-none-match"):
+    if any(map(headers.hasHeader, _CONDITIONS)):
         raise BadRequest(
-            "only a single key has a revision, so omit If-Match and If-None-Match; a transaction "
-            "or a batch takes its conditions in the body"
+            "only a single key has a revision, so omit If-Match, If-None-Match and "
+            "If-Unmodified-Since; a transaction or a batch takes its conditions in the body"
         )
 
 
