@@ -37,6 +37,7 @@ from uring.integrations.django.lent_connections import (
 )
 from uring.integrations.django.primary_reads import reads_from_primary
 from uring.integrations.django.registry import registry
+from uring.integrations.private_parts import IN_ATOMIC_BLOCK
 from uring.integrations.sql.bounded_calls import WAIT_SECONDS
 from uring.integrations.sql.database_errors import is_outage
 from uring.integrations.sql.item_backend import ITEM_OUTBOX
@@ -93,7 +94,13 @@ class Project(Application[DjangoBackend]):
 
     def refuse_in_transaction(self, refusal: str) -> None:
         if transactions := own_transactions():
-            hook = f"transaction.on_commit(lambda: ..., using={transactions[0].alias!r})"
+            using = f"using={transactions[0].alias!r}"
+            if not IN_ATOMIC_BLOCK.get(transactions[0]):
+                raise TransactionManagementError(
+                    "without autocommit, a transaction is always open, and a rollback could not "
+                    f"undo this call; commit, and call transaction.set_autocommit(True, {using})"
+                )
+            hook = f"transaction.on_commit(lambda: ..., {using})"
             raise TransactionManagementError(f"{refusal}, with {hook}")
 
     def with_caller(self, backend: DjangoBackend, set_name: str) -> Outbox:

@@ -29,9 +29,9 @@ class _Begun(NamedTuple):
 
 
 _begun: ContextVar[tuple[_Begun, ...]] = ContextVar("begun", default=())
-_transactions: ContextVar[tuple[tuple[ReferenceType[SessionTransaction], object], ...]]
+_transactions: ContextVar[tuple[ReferenceType[SessionTransaction], ...]]
 _transactions = ContextVar("transactions", default=())
-"""Each transaction with its owner.  Unlike ``_begun``, it has those without a connection, too."""
+"""Unlike ``_begun``, this has transactions without a connection, and child tasks share them."""
 _is_immediate_call: ContextVar[bool] = ContextVar("is_immediate_call", default=False)
 """Whether such a call is in progress.  Its caller can hold connections that are not known here."""
 
@@ -52,8 +52,8 @@ def track_sessions() -> None:
 
 
 def open_transactions() -> list[SessionTransaction]:
-    """Return the transactions of this thread or task that can still commit, in any database."""
-    found = (transaction() for transaction, owner in _transactions.get() if owner == _owner())
+    """Return the transactions around the caller that can still commit, in any database."""
+    found = (transaction() for transaction in _transactions.get())
     return [each for each in found if each is not None and each.is_active]
 
 
@@ -82,7 +82,7 @@ def note_open(session: Session, connection: Connection) -> None:
 
 def _note_transaction(session: Session, *_: object) -> None:
     found = {*open_transactions(), session.get_transaction()}
-    _transactions.set(tuple((ref(each), _owner()) for each in found if each is not None))
+    _transactions.set(tuple(ref(each) for each in found if each is not None))
 
 
 def _on_begin(session: Session, transaction: SessionTransaction, connection: Connection) -> None:

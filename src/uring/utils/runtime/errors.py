@@ -146,8 +146,9 @@ def tls_failed(endpoint: str, reason: str, names: Sequence[str] = ()) -> TlsFail
     if "wrong version" in reason.lower().replace("_", " ") or "RECORD_LAYER" in reason:
         address = endpoint.removeprefix(SECURE)
         return TlsNotSpoken(
-            f"{address} does not speak TLS, which a token, CA or certificate implies; to send "
-            f"everything unencrypted, including any token, use http://{address}"
+            f"{address} does not speak TLS, which a token, CA or certificate implies, also one "
+            f"from the settings file; to send everything unencrypted, including any token, use "
+            f"http://{address}"
         )
     return TlsFailed(
         f"TLS with {endpoint} failed ({reason}); if the certificate is not trusted, specify the "

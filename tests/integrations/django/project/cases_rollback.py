@@ -115,6 +115,17 @@ class RollbackTests(ThreadsTestCase):
         self.check(changing_methods(timers("mails", outbox=False)), change)
         self.check(changing_methods(assignments("feeds", outbox=False)), change)
 
+    def test_without_autocommit_the_refusal_says_to_turn_it_on(self):
+        self.reset()
+        transaction.set_autocommit(False)
+        try:
+            with self.assertRaisesRegex(TransactionManagementError, r"set_autocommit\(True"):
+                timers("mails").cancel_many("old")
+        finally:
+            transaction.commit()
+            transaction.set_autocommit(True)
+        self.assertEqual(timers("mails").cancel_many("old"), 1)
+
     def test_changes_of_sqlalchemy_roll_back_or_raise(self):
         sessions = sessionmaker(self.engine)
         database = Database(self.enterContext(Client()), sessions, self.metadata)
@@ -140,7 +151,7 @@ class RollbackTests(ThreadsTestCase):
 
         async def change(method, error):
             async with sessions.begin() as session:
-                await call(method, session=session)
+                await asyncio.gather(call(method, session=session))  # in a task of its own
                 if error:
                     raise error
 
