@@ -250,6 +250,20 @@ def is_backup_folder_on_record(path: Path) -> bool:
     return _is_safe(RECORDS) and os.path.exists(RECORDS / f"{_digest(path)}.backups")
 
 
+def record_cluster(node_data: Path, cluster: str, revision: int) -> None:
+    """Record the revision at which a cluster first serves under that name.  Raises OSError."""
+    _create_records()
+    if cluster not in recorded_clusters(node_data):
+        (RECORDS / f"{_digest(node_data)}.{cluster}.{revision}.cluster").touch(0o600)
+
+
+def recorded_clusters(node_data: Path) -> dict[str, int]:
+    """Return the IDs and revisions that :func:`record_cluster` has stored for that name."""
+    records = RECORDS.glob(f"{_digest(node_data)}.*.*.cluster") if _is_safe(RECORDS) else ()
+    names = (each.name.split(".") for each in records)
+    return {cluster: int(revision) for _, cluster, revision, *_ in names if revision.isdecimal()}
+
+
 def recorded_data(*directories: Path) -> list[Path]:
     """Return the targets of those directories' records, or of all records.  Some may not exist."""
     digests = set(map(_digest, directories))

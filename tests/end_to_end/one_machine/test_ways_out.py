@@ -81,6 +81,49 @@ class WayOutTests(WayOutTestCase):
         self.shell(self.way(self.complete(*UP, "--", "true"), "If the data is lost"))
         self.assertIn("kept", self.shell("uring up -- uring get key").stdout)
 
+    def token(self, *options):
+        words = ["uring up", *options, "-- uring lock L -- printenv URING_LOCK_TOKEN"]
+        return int(self.shell(" ".join(words)).stdout)
+
+    def assertRefusedUntilRecovered(self, last_token):
+        for _ in range(2):  # a supervisor tries again
+            refused = self.complete(*UP, "--", "true")
+            self.assertFails(refused, 6, "a later cluster has run here")
+        self.shell(re.search('"(uring recover .*?)"', refused.stderr)[1])
+        self.assertGreater(self.token(), last_token)
+
+    def test_a_disk_that_returns_after_an_empty_start_is_refused_until_it_is_recovered(self):
+        disk = self.folder / "disk"
+        self.environment["URING_NODE_DIR"] = "disk/node"
+        self.shell("uring up -- uring put key kept")
+        original = disk.rename(self.folder / "original")
+        later = self.token("--allow-empty")
+        disk.rename(self.folder / "later")
+        original.rename(disk)
+        self.assertRefusedUntilRecovered(later)
+        self.assertIn("kept", self.shell("uring up -- uring get key").stdout)
+
+    def test_a_linked_disk_that_returns_after_a_restore_is_refused_until_it_is_recovered(self):
+        disk = self.folder / "disk"
+        (self.folder / "original").mkdir()
+        disk.symlink_to("original")
+        self.environment["URING_NODE_DIR"] = "disk/node"
+        self.shell("uring up -- uring backup a.backup")
+        disk.unlink()
+        self.shell("uring restore a.backup --replace")
+        later = self.token()
+        disk.rename(self.folder / "later")
+        disk.symlink_to("original")
+        self.assertRefusedUntilRecovered(later)
+
+    def test_a_cluster_is_accepted_if_it_is_new_to_the_folder_or_has_the_highest_tokens(self):
+        self.token("-d first")
+        self.token("-d second --allow-empty")
+        self.shell("mv second later && mv first second")
+        self.token("-d second")
+        self.shell("mv second first && mv later second")
+        self.token("-d second")
+
     def test_a_new_release_is_refused_and_the_way_out_leads_to_the_earlier_data(self):
         current = self.folder / "current"
         for release in ("1", "2"):

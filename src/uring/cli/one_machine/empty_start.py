@@ -66,7 +66,8 @@ class EmptyStart:
 
     def check(self) -> None:
         """Raise ValueError if there is an objection.  Can also raise OSError."""
-        if found := [*self._to_folder(), *self._to_earlier_nodes(), *self._to_backups()]:
+        own = list(self._to_folder())
+        if found := [*own, *self._to_earlier_nodes(), *self._to_backups(is_loss_stated=bool(own))]:
             raise ValueError(self._refusal(found))
 
     def _refusal(self, found: list[Objection]) -> str:
@@ -154,7 +155,7 @@ class EmptyStart:
         """Return the command that starts a node after another one has issued fencing tokens."""
         return f"{NodeFolder(other).recover_command} && {self._command(other)}"
 
-    def _to_backups(self) -> Iterator[Objection]:
+    def _to_backups(self, is_loss_stated: bool) -> Iterator[Objection]:
         if (path := backup_folder.configured()) is None:
             return
         # Imported here, so that an ordinary start stays quick and small.
@@ -164,7 +165,7 @@ class EmptyStart:
             backups = []
             with suppress(FileNotFoundError, NotADirectoryError):
                 backups = list_backups(hung_disk.responsive(path))
-            return self._judge(path, backups)
+            return self._judge(path, backups, is_loss_stated)
 
         try:
             found = hung_disk.search_patiently(path, search, warn)
@@ -174,23 +175,23 @@ class EmptyStart:
         if found:
             yield found
 
-    def _judge(self, path: Path, backups: list[Path]) -> Objection | None:
+    def _judge(self, path: Path, backups: list[Path], is_loss_stated: bool) -> Objection | None:
         from uring.core.diagnosis.backups import set_aside_command
         from uring.raft_node.backup.names import shell_patterns
 
-        no_data = f"{self.folder.path} has no data"
+        no_data = "" if is_loss_stated else f"{self.folder.path} has no data, and "
         check = ("check the node folder's name, and that all disks are mounted", "")
         if backups:
             restore = ("if the data is lost, restore it", self.folder.restore_command(path))
             aside = time.strftime("earlier-%Y%m%dT%H%M%SZ", time.gmtime())
             return Objection(
-                f"{no_data}, but {path} has backups",
+                f"{no_data}{path} has backups",
                 [check, restore],
                 set_aside_command(str(path), shell_patterns(backups), aside),
             )
         if backup_folder.is_missing(path, self.folder.path):
             return Objection(
-                f"{no_data}, and its backup folder {path} is missing or not mounted",
+                f"{no_data}its backup folder {path} is missing or not mounted",
                 [
                     check,
                     (

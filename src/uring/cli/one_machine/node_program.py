@@ -25,7 +25,7 @@ from twisted.internet.protocol import Factory
 from twisted.logger import ILogObserver, LogEvent, LogLevel, globalLogBeginner
 from twisted.python.usage import UsageError
 
-from uring.cli.one_machine import backup_folder
+from uring.cli.one_machine import backup_folder, replaced_cluster
 from uring.cli.one_machine.folder import REFUSED, NodeFolder
 from uring.core.auth.tokens import digest, is_id
 from uring.raft_node.backup import hung_disk
@@ -80,6 +80,7 @@ class SoleNode(NodeProcess):
                 super()._open()
             except AddressChanged:
                 raise DirectoryError(self._several_nodes) from None
+            replaced_cluster.require_latest(self._directory, self._folder, self.data_alias)
 
     @property
     def _several_nodes(self) -> str:
@@ -108,6 +109,7 @@ class SoleNode(NodeProcess):
         if self.node.raft.conf_state.voters != (self.settings.node_id,):
             self.fail_stop(self._several_nodes)
         elif is_current and access.find(self._token) and not self._is_storing_token():
+            replaced_cluster.remember(self._directory, self._folder, self.data_alias)
             _answer_parent()
         elif is_current and not is_adding_token:
             self.fail_stop(_unknown_token(self._folder))
