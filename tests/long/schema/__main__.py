@@ -10,7 +10,14 @@ from typing import Any
 from twisted.internet.task import react
 
 from tests.long.runner import Parser, Report
-from tests.long.schema.runs import EACH, PATIENT, WITH_CONDITIONS, Run, with_conditions, with_tokens
+from tests.long.schema.runs import (
+    EACH,
+    NODE_OPTIONS,
+    WITH_CONDITIONS,
+    Run,
+    with_conditions,
+    with_tokens,
+)
 from tests.support.nodes import running_cluster
 from uring.server.api.rest.resource import OPENAPI
 
@@ -22,7 +29,7 @@ async def check(report: Report, directory: Path, asked: argparse.Namespace, seed
     """Run everything with one seed, against the last node of a new cluster."""
     strict = directory / "tokens.json"
     strict.write_bytes(with_tokens(OPENAPI))
-    async with running_cluster(directory, asked.nodes, *PATIENT) as cluster:
+    async with running_cluster(directory, asked.nodes, *NODE_OPTIONS) as cluster:
         client = cluster.clients[-1]
         port, examples = cluster.servers[-1].port, asked.examples
         runs = {

@@ -11,6 +11,8 @@ from typing import Any
 from attrs import frozen
 from twisted.internet.utils import getProcessOutputAndValue
 
+from tests.support.nodes import FROM_REVISION_1
+
 WITH_CONDITIONS = """\
 [checks.positive_data_acceptance]
 expected-statuses = ["2xx", "3xx", 401, 403, 404, 409, 412, 422, 429]
@@ -59,8 +61,8 @@ checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 401, 403, 404, 
 ALL = "examples,coverage,fuzzing,stateful"
 EACH = "examples,coverage,fuzzing"
 """Without what goes from one operation to another."""
-PATIENT = ("--limit", "token_failures=1000000")
-"""How a node is started that is to answer 401 to whoever tries many tokens, and not 429."""
+NODE_OPTIONS = ("--limit", "token_failures=1000000", FROM_REVISION_1)
+"""Many wrong tokens then get 401 instead of 429, and small revisions do not get 410."""
 
 
 @frozen

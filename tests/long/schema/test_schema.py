@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from contrib import RaftClient
 from tests.end_to_end.base import ProcessTestCase
-from tests.long.schema.runs import EACH, PATIENT, WITH_CONDITIONS, Run, with_conditions, with_tokens
+from tests.long.schema.runs import (
+    EACH,
+    NODE_OPTIONS,
+    WITH_CONDITIONS,
+    Run,
+    with_conditions,
+    with_tokens,
+)
 from tests.selection import slow
 from tests.support.waiting import TEST_SECONDS
 from uring.server.api.rest.resource import OPENAPI
@@ -27,7 +34,7 @@ class SchemaTests(ProcessTestCase):
 
     async def follower(self) -> tuple[RaftClient, int]:
         """Return a client of a follower of three, and its port."""
-        cluster = await self.formed(3, *PATIENT)
+        cluster = await self.formed(3, *NODE_OPTIONS)
         leader = await self.leader(*cluster.clients)
         pairs = zip(cluster.clients, cluster.servers, strict=True)
         return next((client, each.port) for client, each in pairs if client.node_id != leader)
