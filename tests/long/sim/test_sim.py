@@ -42,7 +42,8 @@ class RunTests(SynchronousTestCase):
             raise KeyError("lost")
 
         self.patch(NodeEngine, "query", fail)
-        self.assertIn("KeyError: 'lost'", simulate(1).problem)
+        # In some other seeds, a request handler gets the exception first, and answers with a 500.
+        self.assertIn("KeyError: 'lost'", simulate(3).problem)
 
     @slow
     def test_same_in_another_process(self) -> None:
