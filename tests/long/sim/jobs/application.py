@@ -25,4 +25,5 @@ class SimApplication(Application):
     def _unused(self, *arguments):
         raise NotImplementedError
 
-    check_tables = change = with_caller = call_with_access = call = call_atomically = _unused
+    check_tables = change = refuse_in_transaction = with_caller = _unused
+    call_with_access = call = call_atomically = _unused
