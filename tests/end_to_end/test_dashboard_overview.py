@@ -1,4 +1,4 @@
-"""What the dashboard says at first sight: its header, and the names of workers and ring nodes."""
+"""The dashboard's header, and how it names workers and ring nodes."""
 
 import json
 
