@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from types import MappingProxyType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated, NewType
 
 import pydantic
 from sqlalchemy import MetaData
@@ -44,6 +44,47 @@ type Nested[T] = T | list[Nested[T]]
 type Models = Model | list[Models]
 type Missing = Unknown
 type Itself = Itself
+type Maybe[T] = T | None
+type Several[T] = list[T]
+type SeveralModels = Several[SeveralModels] | LaterModel
+type ItselfOrModel = ItselfOrModel | LaterModel
+type MaybeItself = Maybe[MaybeItself] | LaterModel
+type AnnotatedItself = Annotated[AnnotatedItself | LaterModel, 1]
+type ListOrItself = list[ListOrItself] | ListOrItself
+type Renamed = NewName
+type BoundByItself[T: BoundByItself] = T
+type ListBoundByItself[T: ListBoundByItself] = list[T]
+type GrowingList[T] = list[GrowingList[list[T]]] | T
+NewName = NewType("NewName", Renamed)
+
+
+@dataclass
+class Bounded[T: Json]:
+    content: T
+
+
+@dataclass
+class BoundedByItself[T: Itself]:
+    content: T
+
+
+class BoxOfItself(Box[Itself]):
+    pass
+
+
+@dataclass
+class Growing[T, U]:
+    next: Growing[U, list[T]] | None
+
+
+@dataclass
+class GrowingMetadata[T]:
+    next: GrowingMetadata[Annotated[T, 1]] | None
+
+
+@dataclass
+class Settling[T, U]:
+    next: Settling[T | None, list[int]] | None
 
 
 @dataclass
@@ -75,6 +116,10 @@ class LaterModel(pydantic.BaseModel):
     number: int
 
 
+class ModelWithItself(pydantic.BaseModel):
+    content: ListOrItself
+
+
 class ModelWithUnknown(pydantic.BaseModel):
     content: Unknown
 
@@ -90,6 +135,9 @@ class DataTypeTests(SynchronousTestCase):
             (Link, Chain(Chain(None))),
             (Model, model),
             (Models, [model, [model]]),
+            (SeveralModels, [[LaterModel(number=1)]]),
+            (Bounded[int], Bounded(1)),
+            (Settling[int, str], Settling(Settling(None))),
         ):
             data_type = DataType(kind)
             self.assertEqual(data_type.from_json(data_type.to_json(value)), value)
@@ -100,8 +148,20 @@ class DataTypeTests(SynchronousTestCase):
         self.assertRaises(InvalidType, check_unchanged, value, restored, "data")
 
     def test_an_alias_that_refers_to_itself_is_refused_with_a_way_on(self):
-        for kind in Json, list[Json], WithJson, Nested[int], Itself:
+        for kind in Json, list[Json], WithJson, Nested[int], Bounded, ListBoundByItself:
             with self.assertRaisesRegex(InvalidType, "refers to itself.*use a dataclass"):
+                DataType(kind)
+
+    def test_an_alias_that_stands_for_itself_is_refused_wherever_it_is(self):
+        aliases = Itself, ItselfOrModel, MaybeItself, AnnotatedItself, Renamed, BoundByItself
+        users = NewName, ModelWithItself, list[BoundedByItself], BoxOfItself
+        for kind in *aliases, *users:
+            with self.assertRaisesRegex(InvalidType, "stands for itself; remove it"):
+                DataType(kind)
+
+    def test_a_generic_type_whose_argument_grows_is_refused(self):
+        for kind in GrowingList[Model], Growing, Growing[int, str], GrowingMetadata[int]:
+            with self.assertRaisesRegex(InvalidType, "grows at each level; pass T on unchanged"):
                 DataType(kind)
 
     def test_an_undefined_type_is_named_at_the_declaration(self):

@@ -11,7 +11,8 @@ from attrs import frozen
 
 from uring.client.data_types import pydantic_types
 from uring.client.data_types.fields import is_model
-from uring.client.data_types.nested_types import refuse_recursive_aliases, with_defaults
+from uring.client.data_types.nested_types import with_defaults
+from uring.client.data_types.recursion import refuse_endless_types, refuse_recursive_aliases
 from uring.client.data_types.round_trip import check_unchanged, has_same_type
 from uring.client.data_types.unknown_fields import ignoring_unknown_fields
 from uring.client.errors import InvalidType, InvalidValue
@@ -136,6 +137,7 @@ def _converter(kind: Hashable) -> _MsgspecConverter | pydantic_types.Converter:
     classes = pydantic_types.classes_in(kind)
     for model in filter(is_model, classes):
         cast("Any", model).model_rebuild()  # raises if an annotation is still undefined
+    refuse_endless_types(kind)
     try:
         refuse_recursive_aliases(kind)
         info = type_info(kind)
