@@ -133,6 +133,9 @@ class NewClusterTests(SynchronousTestCase):
         refusal = self.complete(*URING, "up", f"--port={port}").stderr
         self.assertIn(f"{founder} has no data", refusal)
         self.assertFalse(founder.exists())
+        self.complete("sh", "-c", refusal.partition("start empty, run: ")[2]).check_returncode()
+        with self.running(*URING, "up", f"--port={port}"):
+            self.assert_tokens_are_new(f"127.0.0.1:{port + 1}")
 
     def test_uring_up_with_a_command_starts_from_the_clock(self):
         self.environment["URING_NODE_DIR"] = str(self.folder / "node")
