@@ -19,7 +19,7 @@ from django.conf import settings
 from django.db import connections, router, transaction
 from django.db.backends.postgresql.base import DatabaseWrapper
 from django.test import utils
-from sqlalchemy import create_engine
+from sqlalchemy import Connection, create_engine
 from sqlalchemy.orm import Session
 
 from uring.integrations import private_parts
@@ -54,6 +54,7 @@ def owners():
         "ConnectionPool": psycopg_pool.ConnectionPool(open=False),
         "Pool": engine.pool,
         "Dialect": engine.dialect,
+        "Connection": Connection,
         "Session": Session(engine),
         "current_app": flask.current_app,
         "Proxy": celery.current_app,

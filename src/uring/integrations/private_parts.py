@@ -220,6 +220,9 @@ _JOB_SESSION = "keep a job from ending its own transaction"
 
 PRE_PING = Attribute[bool]("SQLAlchemy", "Pool", "_pre_ping", _POOL_CHECKS)
 FLUSHING = Attribute[bool]("SQLAlchemy", "Session", "_flushing", _PRIMARY)
+IS_AUTOCOMMIT = Attribute[Callable[[], bool]](
+    "SQLAlchemy", "Connection", "_is_autocommit_isolation", _TRANSACTIONS
+)
 BINDS = Attribute[Mapping[object, object]](
     "SQLAlchemy", "Session", "binds", "find the database of its tables"
 )

@@ -44,6 +44,7 @@ from uring.integrations.sqlalchemy.backend import (
 from uring.integrations.sqlalchemy.binds import connection_of
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks
 from uring.integrations.sqlalchemy.open_sessions import (
+    connections_in_transaction,
     immediate_call,
     note_open,
     open_sessions,
@@ -171,6 +172,13 @@ class SessionApplication(Application[SessionBackend]):
             raise InvalidRequestError(
                 f"{refusal}.  A session begins a new transaction with its next query, even one "
                 "that only reloads an attribute, so read what you need before the commit"
+            )
+        # A factory that is bound to a connection joins the transaction of a test case.
+        connections = connections_in_transaction()
+        if connections and connections != [self._connection_of_relays().bind]:
+            raise InvalidRequestError(
+                f"{refusal}.  A connection begins a transaction with its first statement, so call "
+                "its commit() first, or leave the block of engine.begin() or engine.connect()"
             )
 
     def immediate_call(self) -> AbstractContextManager[object]:

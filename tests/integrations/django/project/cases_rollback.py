@@ -8,10 +8,11 @@ import asyncio
 import inspect
 import tempfile
 from contextlib import suppress
+from contextvars import copy_context
 
 from django.db import transaction
 from django.db.transaction import TransactionManagementError
-from sqlalchemy import MetaData, create_engine
+from sqlalchemy import MetaData, create_engine, select
 from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import sessionmaker
@@ -138,7 +139,40 @@ class RollbackTests(ThreadsTestCase):
                 if error:
                     raise error
 
+        def change_in_core(method, error):
+            with self.engine.begin():
+                call(method)
+
         self.check(changing_methods(*sets), change)
+        self.check([sets[0].cancel_many], change_in_core)
+
+    def sqlalchemy_timers(self, bind):
+        database = Database(self.enterContext(Client()), sessionmaker(bind), self.metadata)
+        self.metadata.create_all(self.engine)
+        self.reset()
+        return database.timers("mails")
+
+    def test_cancel_many_works_once_a_connection_has_committed(self):
+        mails = self.sqlalchemy_timers(self.engine)
+        with self.engine.connect() as connection:
+            connection.execute(select(1))
+            with self.assertRaisesRegex(InvalidRequestError, r"call its commit\(\)"):
+                mails.cancel_many("old")
+            connection.commit()
+            # The connection's next transaction belongs to another caller.
+            copy_context().run(connection.begin)
+            self.assertEqual(mails.cancel_many("old"), 1)
+
+    def test_a_connection_with_autocommit_does_not_count(self):
+        mails = self.sqlalchemy_timers(self.engine)
+        with self.engine.execution_options(isolation_level="AUTOCOMMIT").begin():
+            self.assertEqual(mails.cancel_many("old"), 1)
+
+    def test_the_transaction_of_a_test_case_of_sqlalchemy_does_not_count(self):
+        connection = self.enterContext(self.engine.connect())
+        mails = self.sqlalchemy_timers(connection)
+        connection.begin()
+        self.assertEqual(mails.cancel_many("old"), 1)
 
     def test_changes_of_sqlalchemy_under_asyncio_roll_back_or_raise(self):
         runner = self.enterContext(asyncio.Runner())
@@ -155,4 +189,10 @@ class RollbackTests(ThreadsTestCase):
                 if error:
                     raise error
 
+        async def cancel_in_core():
+            async with engine.begin():
+                await sets[0].cancel_many("old")
+
         self.check(changing_methods(*sets), lambda *given: runner.run(change(*given)))
+        with self.assertRaisesRegex(InvalidRequestError, "after the commit"):
+            runner.run(cancel_in_core())
