@@ -113,10 +113,15 @@ class GuardedWorkTests(HoldersTestCase):
         self.failureResultOf(running, CancelledError)
 
     def test_cancellation_of_the_caller_is_not_replaced_by_a_loss(self):
-        running = self.start(self.holder.run(self.work()))
-        # Only asyncio can tell that the caller is being cancelled, too.
-        self.patch(type(self.holder._runtime), "is_cancelling", lambda runtime: True)
+        async def flush_slowly():
+            try:
+                await self.work()
+            finally:
+                await self.holder._runtime.sleep(1)
+
+        running = self.start(self.holder.run(flush_slowly()))
         self.lose()
+        running.cancel()
         self.failureResultOf(running, CancelledError)
 
     def test_work_does_not_begin_after_a_loss(self):

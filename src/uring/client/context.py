@@ -194,10 +194,7 @@ class Context:
         stopped = runtime.start(_until_stopped(workers))
         try:
             await stopped.wait(self.timeout)
-        except runtime.Cancelled:  # for example, close() was called by work that it just stopped
-            if runtime.is_cancelling():
-                raise
-        finally:
+        finally:  # the wait is cancelled if close() was called by work that it just stopped
             stopped.cancel()
             await runtime.start(self._close(state)).finish()
 

@@ -2,6 +2,8 @@
 
 from collections import Counter
 
+from twisted.internet.defer import CancelledError
+
 from tests.client.assignments.base import SETTLED, AssignmentsTestCase
 from tests.selection import slow
 from uring.client import AssignmentInfo, LockLost, compare, put_op
@@ -173,6 +175,17 @@ class MovingTests(AssignmentsTestCase):
     def test_partitions_with_the_same_name_are_independent(self):
         self.done(self.client.partitions("bots", 3).read_count())
         self.assertEqual(self.begin("a").partitions.count, 4)
+
+    def test_a_cancelled_close_is_not_swallowed(self):
+        client = self.cluster.client()
+        self.add("slow")
+        finished = self.ignore_loss("slow")
+        self.begin("a", client)
+        closing = self.start(client.close())
+        closing.cancel()
+        finished.callback(None)
+        self.pass_time(1)
+        self.failureResultOf(closing, CancelledError)
 
     def test_closing_the_client_stops_all_work(self):
         client = self.cluster.client()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from twisted.internet.defer import CancelledError
+
 from tests.client.partitions.base import PartitionsTestCase
 from uring.client import Partition
 from uring.client.configuration import TIMEOUT_SECONDS
@@ -24,12 +26,14 @@ class ClosingTests(PartitionsTestCase):
         self.assertEqual(self.keys("partitions/jobs/workers/"), [])
 
     def test_by_its_work(self) -> None:
-        """Work can close the client, which does not wait for it."""
+        """Work can close the client, which does not wait for it.  It is cancelled, as in asyncio."""
         closed: list[Partition] = []
 
         async def work(part: Partition) -> None:
-            await jobs._context.close()
-            closed.append(part)
+            try:
+                await jobs._context.close()
+            except CancelledError:
+                closed.append(part)
 
         jobs = self.jobs(1)
         running = self.start(jobs.run(work))

@@ -33,6 +33,26 @@ class CancellationTests(SynchronousTestCase):
         self.assertTrue(task.is_cancelled)
         self.assertIsInstance(task.error.__cause__, ResponseNeverReceived)
 
+    def test_only_cancelled_work_is_cancelling(self):
+        seen = []
+
+        async def work(other):
+            try:
+                await Deferred()
+            finally:
+                other.callback(None)
+                seen.append(("cancelled", self.runtime.is_cancelling()))
+
+        async def bystander(woken):
+            await woken
+            seen.append(("bystander", self.runtime.is_cancelling()))
+
+        woken = Deferred()
+        self.runtime.start(bystander(woken))
+        self.runtime.start(work(woken)).cancel()
+        self.assertEqual(seen, [("bystander", False), ("cancelled", True)])
+        self.assertFalse(self.runtime.is_cancelling())
+
     def test_work_that_is_only_a_request_ends_as_cancelled(self):
         task = self.runtime.start(request())
         task.cancel()

@@ -152,15 +152,14 @@ class FencedKey:
 
         lost.add_done_callback(stop)
         try:
-            result = await running.join()
-        except self._runtime.Cancelled:
-            if self._loss is None or self._runtime.is_cancelling():
-                raise
-            raise self._loss from None
+            await running.until_done(running.cancel)
         finally:
             resolve(lost, None)
             if running.is_done and isinstance(work, Coroutine):
                 work.close()  # avoids a "never awaited" warning if it never started
+        if running.is_cancelled and self._loss is not None:
+            raise self._loss from None
+        result = running.result()
         self._raise_loss()
         return result
 

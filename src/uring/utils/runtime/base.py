@@ -180,6 +180,11 @@ class Task[T]:
 
         If the caller is cancelled, call ``on_cancel``, and re-raise once the task has finished.
         """
+        await self.until_done(on_cancel)
+        return self.result()
+
+    async def until_done(self, on_cancel: Callable[[], None]) -> None:
+        """Like :meth:`outlast`, but raise only the caller's cancellation, and never the task's."""
         try:
             await self.wait()
         except self._runtime.Cancelled:
@@ -191,7 +196,6 @@ class Task[T]:
                     except self._runtime.Cancelled:
                         on_cancel()
             raise
-        return self.result()
 
 
 class Runtime(ABC):

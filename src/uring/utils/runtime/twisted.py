@@ -14,7 +14,7 @@ from twisted.python.threadable import isInIOThread
 from zope.interface import implementer
 
 from uring.utils.runtime.base import Cancellable, Ended, Future, Runtime, monotonic
-from uring.utils.runtime.twisted_cancellation import CancellableWork
+from uring.utils.runtime.twisted_cancellation import CancellableWork, is_cancelling
 from uring.utils.runtime.twisted_shutdown import is_in_service, stopped_at_shutdown
 
 if TYPE_CHECKING:
@@ -121,6 +121,9 @@ class TwistedRuntime(Runtime):
 
     def drive(self, work: Awaitable[Any], ended: Ended) -> Callable[[], object]:
         return CancellableWork(work, ended).cancel
+
+    def is_cancelling(self) -> bool:
+        return is_cancelling()
 
     def add_reader(self, descriptor: int, read: Callable[[], None]) -> Callable[[], object]:
         reader = _Reader(descriptor, read)

@@ -16,16 +16,32 @@ from twisted.python.failure import Failure
 
 from uring.utils.runtime.base import Ended
 
+_executing: list[CancellableWork] = []
+"""The work whose code is on the reactor thread's stack, with the innermost last."""
+
+
+def is_cancelling() -> bool:
+    """Return whether a cancellation has been raised in the work that calls this function."""
+    return bool(_executing) and _executing[-1].was_cancelled
+
 
 class CancellableWork:
     """Starts ``work``, and calls ``ended`` when it finishes."""
 
-    __slots__ = ("_coroutine", "_ended", "_is_collected", "_is_pending", "_running")
+    __slots__ = (
+        "_coroutine",
+        "_ended",
+        "_is_collected",
+        "_is_pending",
+        "_running",
+        "was_cancelled",
+    )
 
     def __init__(self, work: Awaitable[Any], ended: Ended) -> None:
         self._coroutine = _awaited(work)
         self._ended = ended
         self._is_collected = False
+        self.was_cancelled = False
         self._is_pending = False
         """Whether a cancellation has yet to be raised in the work."""
         self._running: Deferred[Any] = Deferred.fromCoroutine(self._relay(work))
@@ -44,11 +60,13 @@ class CancellableWork:
         resume: Any = coroutine.send
         outcome: Any = None
         while True:
+            _executing.append(self)
             try:
                 awaited = resume(outcome)
             except StopIteration as stop:
                 return stop.value
             finally:
+                _executing.pop()
                 outcome = None  # an exception's traceback refers to this frame
             if self._is_pending:  # the work was running when it was cancelled
                 awaited.cancel()
@@ -61,7 +79,7 @@ class CancellableWork:
                 resume, outcome = coroutine.throw, error
             # If the work is only this Deferred, its result counts: it may be a connection to close.
             if self._is_pending and (awaited is not work or isinstance(outcome, BaseException)):
-                self._is_pending = False
+                self._is_pending, self.was_cancelled = False, True
                 resume, outcome = coroutine.throw, _as_cancellation(outcome)
 
     def _finished(self, result: Any) -> None:
