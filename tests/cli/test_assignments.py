@@ -9,6 +9,7 @@ from urllib.request import urlopen
 from tests.cli.base import CommandTestCase
 from tests.selection import slow
 from tests.support.waiting import wait_until
+from uring.core.recipes.partitions import PartitionKeys
 
 
 @slow
@@ -44,6 +45,19 @@ class AssignmentTests(CommandTestCase):
         self.assertRegex(self.assignments("show", "bots", "user-7"), r"state +paused")
         self.assignments("remove", "bots", "user-7")
         self.assertIn("has no item", self.assignments("remove", "bots", "user-7", code=1))
+
+    def test_an_owner_without_a_host_is_shown_with_what_it_has(self):
+        keys = PartitionKeys("assignments:bots")
+        self.client.assignments("bots").add("acme")
+        self.client.put(keys.count, "1")
+        lease = self.client.grant(600)
+        self.addCleanup(self.client.revoke, lease)
+        for about, shown in (({"pid": 7}, " (process 7)"), ({"host": "h"}, " (h)"), ({}, "")):
+            self.client.put(
+                f"{keys.workers}{lease}", json.dumps({"name": "w", **about}), lease=lease
+            )
+            wait_until(lambda: self.client.assignments("bots").owner("acme"))
+            self.assertIn(f"owner      w{shown}\n", self.assignments("show", "bots", "acme"))
 
     def test_doctor_and_metrics_show_unserved_and_failing_items(self):
         self.client.assignments("bots").add("bad")

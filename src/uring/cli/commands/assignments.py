@@ -133,5 +133,12 @@ def _with_owners(
 
 
 def _as_text(item: dict[str, Any]) -> dict[str, Any]:
-    owner = item["owner"] and "{name} ({host}:{pid})".format_map(item["owner"])
+    owner = item["owner"] and _describe(item["owner"])
     return item | {"owner": owner, "data": msgspec.json.encode(item["data"]).decode()}
+
+
+def _describe(owner: dict[str, Any]) -> str:
+    """A worker of the protocol Work may omit its host, its process ID, or both."""
+    host, pid = owner["host"], owner["pid"]
+    process = f"{host}:{pid}" if host and pid else host or (pid and f"process {pid}")
+    return f"{owner['name']} ({process})" if process else str(owner["name"])

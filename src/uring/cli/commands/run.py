@@ -29,9 +29,10 @@ def run(name: str, command: tuple[str, ...]) -> None:
 
     For example, in a container: uring run jobs -- python worker.py
 
-    If COMMAND is killed, its partitions fail over immediately.  You need this wrapper only if
-    COMMAND would otherwise be PID 1 in a container.  If COMMAND crashed as PID 1, the helper
-    process that reports crashes would die with it.
+    If COMMAND uses the Python client and is killed, its partitions fail over immediately.  You need
+    this wrapper only if COMMAND would otherwise be PID 1 in a container.  If COMMAND crashed as PID
+    1, the helper process that reports crashes would die with it.  For a program in another
+    language, use "uring work".
 
     Signals are forwarded to COMMAND, and URING_PARTITIONS is set to NAME.  "uring run" exits with
     COMMAND's exit code.

@@ -48,9 +48,10 @@ async def report_namesake(
                 if other is None:
                     problem.resolve()
                 else:
+                    process = f"host {other.host or 'unknown'}, process {other.pid or 'unknown'}"
                     problem.report(
-                        f"is idle, because a newer worker (host {other.host}, process {other.pid}) "
-                        f"has the same name {name!r}; give each worker its own name"
+                        f"is idle, because a newer worker ({process}) has the same name {name!r}; "
+                        "give each worker its own name"
                     )
     finally:
         problem.withdraw()

@@ -60,7 +60,7 @@ async function readAll() {
 }
 
 function itemRow({ name, state, owner, error }) {
-  const process = owner?.host && workerLabel(owner) === owner.name && element("span", "muted", ` ${owner.host}:${owner.pid}`);
+  const process = owner?.host && workerLabel(owner) === owner.name && element("span", "muted", ` ${[owner.host, owner.pid].filter(Boolean).join(":")}`);
   return [name, shortened(name, ERROR_CHARACTERS), state && stateTag(error && state === "served" ? "failing" : state),
     owner && element("span", null, workerLabel(owner), process), error && having(element("span", "bad", shortened(error, ERROR_CHARACTERS)), { title: error })];
 }
