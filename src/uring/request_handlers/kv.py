@@ -18,7 +18,7 @@ from uring.core.keyspace.commands import CAS, Compare, DeleteRange, Op, Range
 from uring.core.keyspace.keys import after
 from uring.core.keyspace.limits import KEY_BYTES_MAX, TXN_OPERATIONS_MAX
 from uring.core.keyspace.records import CLIENT, KeyValue, value_start
-from uring.errors import BadRequest, Conflict, NotFound
+from uring.errors import BadRequest, Conflict, NotFound, PreconditionFailed
 from uring.request_handlers.arguments import (
     PAGE_BYTES,
     Arguments,
@@ -254,8 +254,12 @@ class List(Read, frozen=True):
             page["folders"] = [text_or_base64(folder[1:]) for folder in result.folders]
         if result.more:
             last = max((*(item.name for item in result.items[-1:]), *result.folders[-1:]))
-            page["cursor"] = urlsafe_b64encode(last[1:]).decode().rstrip("=")
+            page["cursor"] = cursor_after(last)
         return page
+
+
+def cursor_after(name: bytes) -> str:
+    return urlsafe_b64encode(name[1:]).decode().rstrip("=")
 
 
 def _decode_cursor(cursor: str) -> bytes:
@@ -282,6 +286,14 @@ class Comparison(Arguments, frozen=True):
         target = _TARGETS.get(self.target, self.target)
         operand = self.to if isinstance(self.to, int) else value_bytes(self.to)
         return Compare(_name(self.key), target, self.op, operand)
+
+
+Fence: TypeAlias = Annotated[list[Comparison], Meta(max_length=32)]
+"""The comparisons that a caller adds to a recipe's transaction, which needs room for its own."""
+
+
+def comparison_failed() -> PreconditionFailed:
+    return PreconditionFailed("a comparison in compare does not hold, so nothing was changed")
 
 
 class OperationArguments(Arguments, frozen=True):

@@ -1,4 +1,4 @@
-"""Takes from a rate limit for a REST client.  Its request waits like a Python caller."""
+"""Takes from or pauses a rate limit for a REST client, which waits like a Python caller."""
 
 from __future__ import annotations
 
@@ -11,7 +11,12 @@ from uring.core.auth.permissions import Permission
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import ATTEMPTS, read, write
 from uring.core.keyspace.commands import Grant, Range
-from uring.core.rate_limits.arguments import call_interval, check_limit_name, limited_call
+from uring.core.rate_limits.arguments import (
+    call_interval,
+    check_duration,
+    check_limit_name,
+    limited_call,
+)
 from uring.core.rate_limits.queue import Queue
 from uring.core.rate_limits.storage import Storage, StoredKey
 from uring.core.recipes.rate_limits import PREFIX
@@ -34,6 +39,10 @@ class Acquire(Arguments, frozen=True):
     wait: Annotated[float, Meta(ge=0, le=WAIT_SECONDS_MAX)] = 0
 
 
+class Pause(Arguments, frozen=True):
+    seconds: float
+
+
 class RateLimits(Storage[Engine]):
     """The rate limits that the requests with one token are using."""
 
@@ -46,12 +55,20 @@ class RateLimits(Storage[Engine]):
         """Wait until the limit allows the call, or raise RateLimited."""
         interval = call_interval(given.rate, given.per, given.burst)
         call = limited_call(given.cost, given.burst, interval)
-        # Check this first, because a write is preceded by the grant of a lease.
-        key = key_name(PREFIX + check_limit_name(name))
-        self._engine.require(Permission("write", ((key, b""),)))
+        self._require_access(name)
         if name not in self._queues:
             self._queues[name] = Queue(self._runtime, self, name, self._queues)
         await self._queues[name].acquire(call, given.wait)
+
+    async def pause(self, name: str, given: Pause) -> None:
+        seconds = check_duration("seconds", given.seconds, 0)
+        self._require_access(name)
+        await self.update(name, lambda state, now: (state.pause(now.wall + seconds), None))
+
+    def _require_access(self, name: str) -> None:
+        """Check this first, because a write is preceded by the grant of a lease."""
+        key = key_name(PREFIX + check_limit_name(name))
+        self._engine.require(Permission("write", ((key, b""),)))
 
     def _tries(self, subject: str) -> Iterator[Engine]:
         yield from [self._engine] * ATTEMPTS

@@ -53,10 +53,14 @@ Named rings refuse additions and zones."""
 
 FOR_RECIPES = """
 [[operations]]
-include-path-regex = "^/(timers/.*/set|rate-limits/.*)$"
-checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 401, 403, 404, 409, 429]
+include-path-regex = "^/(timers/.*/set|rate-limits/.*|assignments/.*/list)$"
+checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 401, 403, 404, 409, 412, 429]
+
+[[operations]]
+include-path-regex = "^/assignments/.*/(add|remove)$"
+checks.positive_data_acceptance.expected-statuses = ["2xx", 401, 403, 404, 409, 412, 422, 429]
 """
-"""A schema cannot say which cron expressions are valid, or that a cost must fit in the burst."""
+"""A schema cannot say which cron expressions or cursors are valid, or how high a cost may be."""
 
 ALL = "examples,coverage,fuzzing,stateful"
 EACH = "examples,coverage,fuzzing"

@@ -234,7 +234,9 @@ CASES: dict[tuple[str, str], list[Case]] = {
         case(404, "/assignments/bots/owner?item=none"),
         case(400, "/assignments/bots/owner"),
     ],
+    ("get", "/assignments/{name}/list"): [case(200, "/assignments/bots/list")],
     ("post", "/assignments/{name}/add"): [case(200, "/assignments/bots/add", {"item": "a"})],
+    ("post", "/rate-limits/{name}/pause"): [case(200, "/rate-limits/other/pause", {"seconds": 1})],
     ("post", "/assignments/{name}/remove"): [
         case(code, "/assignments/bots/remove", {"item": "acme"}) for code in (200, 404)
     ],

@@ -13,12 +13,13 @@ from uring.core.engine import request_lock
 from uring.core.engine.requests import read
 from uring.core.keyspace.ranges import prefix_range
 from uring.core.keyspace.state_machine import StateMachine
-from uring.core.recipes.assignments import AssignmentKeys
+from uring.core.recipes.assignments import AssignmentKeys, Failure
+from uring.core.recipes.items import encode_item
 from uring.core.recipes.jobs.timers import ClaimInfo, Record, TimerKeys
 from uring.core.recipes.partitions import PartitionKeys, partition_number
 from uring.core.recipes.rate_limits import State
 from uring.errors import NoLeader, Overloaded
-from uring.request_handlers import prefix_deletion
+from uring.request_handlers import item_listing, prefix_deletion
 from uring.request_handlers.auth.authorization import Guard
 from uring.request_handlers.timers import setting
 from uring.request_handlers.timers.store import EngineStore
@@ -84,6 +85,54 @@ class ItemTests(RouteTestCase):
         self.assertEqual(self.stored(), {})
 
 
+class ListingTests(RouteTestCase):
+    keys = AssignmentKeys("bots")
+
+    def add(self, names, data=None, error=None):
+        for name in names:
+            self.engine.submit([put(self.keys.item(name), encode_item(data))], list)
+            if error:
+                self.engine.submit([put(self.keys.error(name), Failure(error).encode())], list)
+
+    async def pages(self, query):
+        found, cursor = [], ""
+        while cursor is not None:
+            response = await self.request("GET", f"/assignments/bots/list?{query}&cursor={cursor}")
+            found.append(response.json()["items"])
+            cursor = response.json()["cursor"]
+        return found
+
+    async def names(self, query):
+        return sorted(item["name"] for page in await self.pages(query) for item in page)
+
+    async def test_the_pages_have_each_matching_item_once(self):
+        self.assertEqual(await self.pages(""), [[]])
+        self.add(["a/1", "a/2", "b"])
+        self.add(["a/é", "c"], error="OSError")
+        self.engine.submit([put(self.keys.items + "stray", "")], list)
+        self.engine.submit([put(self.keys.error("gone"), Failure("E").encode())], list)
+        self.assertEqual(await self.names("limit=2"), ["a/1", "a/2", "a/é", "b", "c"])
+        self.assertEqual(await self.names("limit=1&prefix=a/"), ["a/1", "a/2", "a/é"])
+        self.assertEqual(await self.names("limit=1&failing=true"), ["a/é", "c"])
+
+    async def test_an_item_is_listed_as_it_is_shown_alone(self):
+        self.add("abcd", {"plan": 1}, "OSError")
+        keys = PartitionKeys(self.keys.partitions)
+        self.engine.submit([put(keys.count, "2"), put(f"{keys.workers}1", '{"name":"w"}')], list)
+        self.engine.submit([put(keys.owner(1, 0), '{"count":2}')], list)
+        (page,) = await self.pages("")
+        self.assertEqual({each["state"] for each in page}, {"served", "unserved"})
+        for item in page:
+            alone = await self.request("GET", f"/assignments/bots/owner?item={item['name']}")
+            self.assertEqual(item, alone.json())
+
+    async def test_large_failing_items_are_spread_over_pages(self):
+        self.patch(item_listing, "PAGE_BYTES", 150)
+        self.add("abcde", "x" * 100, "OSError")
+        self.assertEqual([len(each) for each in await self.pages("failing=true")], [2, 2, 1])
+        self.assertEqual(await self.names("failing=true"), [*"abcde"])
+
+
 class TimerTests(RouteTestCase):
     async def setUp(self):
         await super().setUp()
@@ -94,6 +143,20 @@ class TimerTests(RouteTestCase):
 
     def record(self):
         return Record.decode(self.stored()[MAIL.timer + "a"])
+
+    async def test_a_fenced_set_that_conflicts_with_another_is_tried_again(self):
+        get, reads = EngineStore.get, []
+
+        async def get_and_interfere(store, keys):
+            reads.append(await get(store, keys))
+            if len(reads) == 1:
+                self.engine.submit([put(MAIL.timer + "a", "damaged")], list)
+            return reads[-1]
+
+        self.patch(EngineStore, "get", get_and_interfere)
+        fence = [{"key": "leader", "target": "created", "to": 0}]
+        reply = await self.set({"Idempotency-Key": "k"}, after=60, compare=fence)
+        self.assertEqual((reply[0], self.record().due, len(reads)), (200, 1_060_000, 2))
 
     async def test_a_time_can_be_a_delay_a_date_or_a_number(self):
         for fields in ({"after": 60}, {"at": "1970-01-01T01:17:40+01:00"}, {"at": 1060}):
@@ -183,6 +246,15 @@ class RateLimitTests(RouteTestCase):
     async def test_a_python_callers_pause_holds_by_the_wall_clock(self):
         self.engine.submit([put("rate-limits/api/v1", State(paused_until=1e9 + 7).encode())], list)
         self.assertEqual((await self.acquire()).json()["retry_in"], 7)
+
+    async def test_a_pause_delays_callers_and_is_never_shortened(self):
+        for seconds, code in ((7, 200), (2, 200), (-1, 400)):
+            self.assertEqual(
+                (await self.post("/rate-limits/api%2Fv1/pause", seconds=seconds))[0], code
+            )
+        self.assertEqual((await self.acquire()).json()["retry_in"], 7)
+        self.clock.advance(7)
+        self.assertEqual((await self.acquire()).code, 200)
 
     async def acquire(self, **fields):
         return await self.request("POST", "/rate-limits/api%2Fv1/acquire", {"rate": 2, **fields})

@@ -27,6 +27,8 @@ SETS = {
     "timers": "mail",
 }
 LONG_AGO = {"If-Unmodified-Since": "Sat, 01 Jan 2000 00:00:00 GMT"}
+HOLDS = {"key": "k", "target": "value", "to": "v"}
+FENCED = [name for name in CASES if name.endswith(("{name}/add", "{name}/remove", "{name}/set"))]
 NEEDS_NO_STAMP = ("/kv/{key}", "/data/{key}", "/txn", "/assignments/", "Put", "Cas", "Txn")
 
 
@@ -185,6 +187,38 @@ class ConditionTests(EntranceTestCase):
         if not isinstance(request.body, str | list):  # those are a raw value and a batch
             request.body = {**(request.body or {}), "if_revision": 999}
             self.assert_refused(request, request.send(), 400)
+
+    @for_each(FENCED)
+    def a_failed_comparison_prevents_the_change(self, name):
+        request = Request(name)
+        request.body = request.body | {"compare": [HOLDS, {**HOLDS, "key": "later"}]}
+        for key in (None, "key"):
+            self.assert_refused(request, request.send(key), 412)
+        request.cluster.store({"later": "v"})
+        request.before = request.cluster.data()
+        self.assert_refused(request, request.send("key"), 409, 412)
+
+    @for_each(FENCED)
+    def a_retry_succeeds_although_its_comparison_has_failed_since(self, name):
+        request = Request(name)
+        request.body = request.body | {"compare": [HOLDS]}
+        first = request.send("key")
+        self.assertEqual(first[0], 200, first)
+        self.assertNotEqual(request.cluster.data(), request.before)
+        request.cluster.store({"k": "other"})
+        self.assertEqual(request.send("key"), first)
+
+    @for_each(FENCED)
+    def a_comparison_is_checked_even_if_there_is_nothing_to_change(self, name):
+        request = Request(name)
+        if "timer" in request.body:
+            request.body = request.body | {"replace": False}
+        request.send()
+        unfenced = request.send()
+        request.body = request.body | {"compare": [HOLDS]}
+        self.assertEqual(request.send("key"), unfenced)
+        request.cluster.store({"k": "other"})
+        self.assertEqual(request.send()[0], 412)
 
     def test_an_empty_object_counts_as_no_body(self):
         for name in ("DELETE /kv/{key}", "POST /timers/{name}/pause"):

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Annotated, Any, Literal, TypeAlias
 
-from msgspec import Meta
+from msgspec import UNSET, Meta, UnsetType
 
 from uring.core.engine.interface import Engine
 from uring.core.engine.request_lock import in_turn
@@ -23,10 +23,10 @@ from uring.core.recipes.jobs.timer_arguments import (
     unprintable_set_name,
 )
 from uring.core.recipes.jobs.timer_changes import TimerChange
-from uring.core.recipes.jobs.timer_store import TimerStore
 from uring.core.recipes.jobs.timers import ClaimInfo, Record, TimerKeys
 from uring.errors import Overloaded
 from uring.request_handlers.arguments import Arguments, ChangingTask, Outcome
+from uring.request_handlers.kv import Comparison, Fence
 from uring.request_handlers.timers.actions import writable
 from uring.request_handlers.timers.store import EngineStore
 from uring.request_handlers.timers.unknown_sets import unknown_set
@@ -53,6 +53,8 @@ class NewTimer(Arguments, frozen=True):
     data: Any = None
     replace: bool | Literal["unless_waiting"] = True
     concurrency_key: str | None = None
+    compare: Fence | UnsetType = UNSET
+    """Without it, a request has the digest that nodes of 0.20.0 compute, where a retry may go."""
 
     def change(self, now: float) -> TimerChange:
         at = datetime.fromtimestamp(self.at, UTC) if isinstance(self.at, float) else self.at
@@ -80,8 +82,9 @@ class SetTimer(ChangingTask, frozen=True):
         change = self.new.change(time.time())
         if CONTROL_CHARACTER.search(self.name) and await unknown_set(engine, self.name):
             raise unprintable_set_name(self.name)
+        fence = tuple(map(Comparison.request, self.new.compare or ()))
         # Each round of comparisons has only one winner, so a node lets one request compete.
-        store = partial(_store_despite_conflicts, EngineStore(engine), keys, change)
+        store = partial(_store_despite_conflicts, EngineStore(engine, fence=fence), keys, change)
         stored = await in_turn(engine.locks, keys.timer + change.name, store)
         return 200, {"name": change.name, "due": stored.due / 1000}, None
 
@@ -92,7 +95,7 @@ class SetTimer(ChangingTask, frozen=True):
 
 
 async def _store_despite_conflicts(
-    store: TimerStore, keys: TimerKeys, change: TimerChange
+    store: EngineStore, keys: TimerKeys, change: TimerChange
 ) -> Record:
     for _ in range(ATTEMPTS):
         if (stored := await _store(store, keys, change)) is not None:
@@ -100,7 +103,7 @@ async def _store_despite_conflicts(
     raise Overloaded(f"the timer {change.name!r} is changing too often; try again later")
 
 
-async def _store(store: TimerStore, keys: TimerKeys, change: TimerChange) -> Record | None:
+async def _store(store: EngineStore, keys: TimerKeys, change: TimerChange) -> Record | None:
     """Return the timer's record after ``change``, or None if the timer has changed meanwhile."""
     own = keys.timer + change.name, keys.run + change.name
     found = await store.get(own)
@@ -109,4 +112,4 @@ async def _store(store: TimerStore, keys: TimerKeys, change: TimerChange) -> Rec
     new = change.applied_to(old, ClaimInfo.of(claim))
     writes = change.writes(keys, FoundTimer(timer is not None, old, claim), new)
     expected = {key: found[key].revision if key in found else 0 for key in own}
-    return new if not writes or await store.commit(expected, writes) else None
+    return new if not (writes or store.fence) or await store.commit(expected, writes) else None

@@ -17,6 +17,7 @@ from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.jobs.timer_store import SCANNED_MAX, Scan, Scanned, Versioned
 from uring.errors import Overloaded
 from uring.request_handlers.arguments import PAGE_BYTES
+from uring.request_handlers.kv import comparison_failed
 
 T = TypeVar("T")
 
@@ -25,6 +26,8 @@ T = TypeVar("T")
 class EngineStore:
     engine: Engine
     is_stale: bool = False
+    fence: tuple[Compare, ...] = ()
+    """The caller's comparisons.  If one fails, a commit raises PreconditionFailed."""
 
     async def scan(self, scans: Sequence[Scan]) -> list[Scanned]:
         results = await read(self.engine, *map(_range, scans), stale=self.is_stale)
@@ -40,7 +43,16 @@ class EngineStore:
             DeleteRange(_key(key)) if value is None else Put(_key(key), value.encode())
             for key, value in changes.items()
         )
-        (result,) = await write(self.engine, Txn(compares, operations))
+        if not self.fence:
+            (result,) = await write(self.engine, Txn(compares, operations))
+            return bool(result.succeeded)
+        # The fence cannot wrap the transaction, whose success finishes an idempotent request.  For
+        # the same reason, it needs an operation.
+        something = (Range(compares[0].key, count_only=True),)
+        txn = Txn((*self.fence, *compares), operations or something, (Txn(self.fence, something),))
+        (result,) = await write(self.engine, txn)
+        if not result.succeeded and not result.results[0].succeeded:
+            raise comparison_failed()
         return bool(result.succeeded)
 
     def tries(self, subject: str) -> Iterator[EngineStore]:

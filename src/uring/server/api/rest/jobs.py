@@ -11,7 +11,9 @@ from twisted.web.http import Request
 from uring.request_handlers.arguments import Arguments
 from uring.request_handlers.assignments import AddItem, GetAssignment, GetAssignments, RemoveItem
 from uring.request_handlers.auth.authorization import Guard
+from uring.request_handlers.item_listing import ItemSearch, ListItems
 from uring.request_handlers.job_summary.all_jobs import GetJobs
+from uring.request_handlers.kv import Fence
 from uring.request_handlers.schedules import GetHistory, GetSchedules, SteerSchedule
 from uring.request_handlers.timers.actions import (
     CancelTimers,
@@ -37,6 +39,7 @@ class ItemQuery(Struct, frozen=True):
 
 class OneItem(Arguments, frozen=True):
     item: str
+    compare: Fence = []
 
 
 class NewItem(OneItem, frozen=True):
@@ -127,6 +130,11 @@ class JobRoutes(Routes):
     async def assignments(self, request: Request, name: str) -> bytes:
         return await self.run(request, GetAssignments(name_in(request)))
 
+    @app.route("/assignments/<name>/list", methods=["GET"])
+    async def list_items(self, request: Request, name: str) -> bytes:
+        search = parse_query(request.uri, ItemSearch, strict=True)
+        return await self.run(request, ListItems(name_in(request), search))
+
     @app.route("/assignments/<name>/owner", methods=["GET"])
     async def assignment_owner(self, request: Request, name: str) -> bytes:
         item = parse_query(request.uri, ItemQuery).item
@@ -135,11 +143,13 @@ class JobRoutes(Routes):
     @app.route("/assignments/<name>/add", methods=["POST"])
     async def add_item(self, request: Request, name: str) -> bytes:
         new = body(request, NewItem)
-        return await self.run(request, AddItem(name_in(request), new.item, new.data))
+        adding = AddItem(name_in(request), new.item, new.data, compare=new.compare)
+        return await self.run(request, adding)
 
     @app.route("/assignments/<name>/remove", methods=["POST"])
     async def remove_item(self, request: Request, name: str) -> bytes:
-        return await self.run(request, RemoveItem(name_in(request), body(request, OneItem).item))
+        old = body(request, OneItem)
+        return await self.run(request, RemoveItem(name_in(request), old.item, compare=old.compare))
 
     def _caller(self) -> str:
         token = self.engine.token if isinstance(self.engine, Guard) else None
