@@ -5,6 +5,15 @@ export class Refusal extends Error {
     super(`${code}: ${error?.detail ?? "not found"}`);
     this.code = code;
   }
+
+  /** The quota or the disks are full, which lasts until an operator acts. */
+  get isFull() {
+    return this.code === 507;
+  }
+
+  get isTransient() {
+    return this.code === 429 || (this.code >= 500 && !this.isFull);
+  }
 }
 
 export class Connection {
@@ -53,7 +62,7 @@ export class Connection {
   close(reason) {
     if (this.closed.aborted) return;
     this.#closing.abort(reason);
-    this.#socket.close();
+    this.#socket?.close();
     for (const call of this.#calls.values()) call.reject(reason);
   }
 

@@ -9,7 +9,7 @@ import { setDefaultCACertificates } from "node:tls";
 import { runWorker } from "./worker.js";
 
 async function count(task) {
-  const key = `seconds/${task.partition}`;
+  const key = `checkpoints/partitions/counters/${task.count}/${task.partition}`;
   let seconds = Number(await task.get(key));
   console.log(`partition ${task.partition} starts at ${seconds}, with the token ${task.token}`);
   while (task.isHeld) {
@@ -25,12 +25,13 @@ async function count(task) {
 const stopping = new AbortController();
 for (const name of ["SIGINT", "SIGTERM"]) process.once(name, () => stopping.abort());
 
-const { URING_ENDPOINTS = "http://127.0.0.1:8081", URING_TOKEN, URING_CA } = process.env;
+const { URING_ENDPOINTS = "http://127.0.0.1:8081", URING_TOKEN, URING_TOKEN_FILE, URING_CA } = process.env;
 if (URING_CA) setDefaultCACertificates([readFileSync(URING_CA)]);
+const readToken = () => readFileSync(URING_TOKEN_FILE, "utf8").trim();
 await runWorker(
   {
     endpoints: URING_ENDPOINTS.split(",").map((each) => each.trim()),
-    accessToken: URING_TOKEN,
+    accessToken: URING_TOKEN_FILE ? readToken : URING_TOKEN,
     tls: Boolean(URING_CA),
     signal: stopping.signal,
     partitions: "counters",

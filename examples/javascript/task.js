@@ -3,10 +3,15 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
 const RESTART_MS = 1000;
+const RESTART_MS_MAX = 30_000;
+const RECOVERED_MS = 30_000; // work that has run this long no longer counts as failing
+const STUCK_MS = 3000;
 
 export class Task {
   #membership;
   #stopping = new AbortController();
+  #failures = 0;
+  #reporting = Promise.resolve();
 
   /** `fields` come from a Start or an item.  The work begins once `previous` has stopped. */
   constructor(membership, { partition, count, name, data, token, compare }, work, previous) {
@@ -38,20 +43,49 @@ export class Task {
   }
 
   stop() {
-    this.#stopping.abort();
+    if (!this.signal.aborted) {
+      const warn = () => console.error(`${this.#title} is still running, and cannot move`);
+      const timer = setTimeout(warn, STUCK_MS);
+      this.done.then(() => clearTimeout(timer));
+      this.#stopping.abort();
+    }
     return this.done;
+  }
+
+  get #title() {
+    return `the work on ${this.name ?? this.partition}`;
   }
 
   async #run(work, previous) {
     await previous?.stop();
     while (this.isHeld) {
+      const recovery = setTimeout(() => this.#recover(), RECOVERED_MS);
       try {
         await work(this);
+        if (this.isHeld) this.#recover();
       } catch (error) {
-        if (this.isHeld) console.error(`the work on ${this.name ?? this.partition} failed:`, error);
+        this.#fail(error);
       }
-      await sleep(RESTART_MS, null, { signal: this.signal }).catch(() => {});
+      clearTimeout(recovery);
+      const pause = Math.min(RESTART_MS * 2 ** Math.max(0, this.#failures - 1), RESTART_MS_MAX);
+      await sleep(pause, null, { signal: this.signal }).catch(() => {});
     }
+  }
+
+  #fail(error) {
+    if (!this.#membership.isValid || (this.signal.aborted && error?.name === "AbortError")) return;
+    console.error(`${this.#title} has failed:`, error);
+    this.#failures++;
+    if (this.isHeld) this.#report(String(error).slice(0, 500).toWellFormed() || "an empty error");
+  }
+
+  #recover() {
+    if (this.#failures) this.#report(null);
+    this.#failures = 0;
+  }
+
+  #report(error) {
+    this.#reporting = this.#reporting.then(() => this.#membership.report(this, error));
   }
 }
 
@@ -75,6 +109,11 @@ export class ItemTasks {
   /** Called for each Start.  Items that its pages do not list were removed in the meantime. */
   expectPages() {
     this.#unlisted = new Set(this.#tasks.keys());
+  }
+
+  /** An item's token falls only if the cluster has gone back in time. */
+  isNewerThan(item) {
+    return this.#tasks.get(item.name)?.token > item.token;
   }
 
   update({ items, removed = [], last = false }) {
