@@ -220,8 +220,8 @@ class CommandTests(AccessTestCase):
         """There is no command that the table does not name."""
         named = {(protocol, name) for protocol, name, *_ in COMMANDS}
         general = {name for _, name in named}
-        # Work has the commands of KV, and two that act for a Join, with its permissions.
-        named |= {("Work", name) for name in (*PROTOCOLS["KV"], "Stopped", "Leave")}
+        # Work has the commands of KV, and three that act for a Join, with its permissions.
+        named |= {("Work", name) for name in (*PROTOCOLS["KV"], "Stopped", "Leave", "Failed")}
         for protocol, commands in PROTOCOLS.items():
             for name in commands:
                 common = name in CONTROL

@@ -238,10 +238,12 @@ CASES = {
 WITHOUT_KEYS = {
     "POST /kv": Case([{"Put": {"key": "k", "store": "w"}}]),
     "POST /rate-limits/{name}/acquire": Case({"rate": 1}),
+    "POST /rate-limits/{name}/pause": Case({"seconds": 5}),
     "KV Unlock": Case({"name": "jobs", "lease": LOCK_LEASE, "token": 1}),
     "Work Join": Case({"partitions": "jobs", "lease": FREE_LEASE}),
     "Work Stopped": Case({"join": 1, "partition": 0, "token": 1}),
     "Work Leave": Case({"join": 1}),
+    "Work Failed": Case({"join": 1, "partition": 0, "token": 1, "error": "OSError"}),
 }
 """The requests that must refuse an idempotency key.  The commands have a lease or token instead."""
 

@@ -273,6 +273,30 @@ class LeaveTests(WorkTestCase):
         worker = self.join(1, worker="web")
         self.assertEqual(self.stop(worker) + self.stop(worker, grace=0), [False] * 4 + [True] * 4)
 
+    def test_reserved_partitions_are_handed_over_after_the_grace(self):
+        worker = self.join(1, worker="web")
+        self.assertEqual(self.stop(worker, grace=5), [False] * 4)
+        self.end_grace()
+        confirmed = [worker.confirm(each)[1]["released"] for each in worker.notices("Stop")[1:]]
+        self.assertEqual((confirmed, self.stored().served()[1]), ([True] * 3, [0]))
+
+    def end_grace(self):
+        self.ask("Revoke", lease=self.ask("Look", key="partitions/jobs/stopped/web")[1]["lease"])
+        self.pass_time()
+
+    def test_a_resume_neither_extends_the_grace_nor_misses_its_end(self):
+        worker = self.join(1, worker="web")
+        self.stop(worker, grace=5)
+        worker.session.close()
+        worker = self.resume(worker)
+        self.assertEqual(self.assert_unchanged(lambda: self.stop(worker, grace=5)), [False] * 4)
+        worker.session.close()
+        self.end_grace()
+        worker = self.resume(worker)
+        self.assertEqual(worker.confirm(worker.notices("Stop")[-1]), (200, {"released": True}))
+        worker.ask("Leave", join=JOIN, grace=5)
+        self.assertEqual(self.stored().stopped, {})
+
     def test_leave_after_the_end_of_the_lease_creates_nothing(self):
         worker = self.join(1)
         self.engine.holding = True
@@ -312,6 +336,51 @@ class SlowWorkerTests(WorkTestCase):
         self.resume(worker)
         self.pass_time(2)
         self.assertEqual(self.findings(), "")
+
+    def test_the_doctor_reports_a_worker_whose_connections_keep_closing(self):
+        worker = self.join(1)
+        for _ in range(8):
+            worker.session.close()
+            worker = self.resume(worker)
+            self.pass_time(1.5)
+        worker.session.close()
+        self.assertIn("keeps reconnecting", self.findings())
+        worker = self.resume(worker)
+        self.pass_time(11)
+        worker.session.close()
+        self.assertEqual(self.findings(), "")
+
+    def report_error(self, worker, start, error):
+        fields = {"partition": start["partition"], "token": start["token"], "error": error}
+        code, _ = worker.ask("Failed", join=JOIN, **fields)
+        self.pass_time(2)
+        return code
+
+    def test_the_doctor_shows_a_partitions_error_until_it_is_cleared(self):
+        worker = self.join(1)
+        start = worker.notices("Start")[2]
+        self.assertEqual(self.report_error(worker, {**start, "token": 1}, "old"), 409)
+        self.assertEqual(self.report_error(worker, start, "no database"), 200)
+        self.assertEqual(self.report(1)["failing"], [2])
+        worker.session.close()
+        worker = self.resume(worker)
+        self.pass_time(2)
+        self.assertRegex(self.findings(), "fails on them repeatedly.*no database")
+        self.report_error(worker, start, None)
+        self.assertEqual(self.findings(), "")
+
+    def test_a_partitions_error_ends_with_its_ownership(self):
+        worker = self.join(1, count=1)
+        (start,) = worker.notices("Start")
+        self.report_error(worker, start, "no database")
+        self.ask("Delete", key=start["compare"][0]["key"])
+        self.pass_time(3)
+        self.assertEqual((len(worker.notices("Start")), self.findings()), (1, ""))
+
+    def test_a_partition_set_has_no_items_that_could_fail(self):
+        worker = self.join(1, count=1)
+        token = worker.notices("Start")[0]["token"]
+        self.assertEqual(worker.ask("Failed", join=JOIN, item="a", token=token, error="E")[0], 400)
 
     def test_the_late_end_of_an_earlier_connection_is_not_reported(self):
         worker = self.join(1)

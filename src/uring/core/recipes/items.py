@@ -75,3 +75,10 @@ def item_token(partition_token: int, revision: int) -> int:
 def item_fences(partition_fence: dict[str, Any], key: str, revision: int) -> list[dict[str, Any]]:
     """Return the comparisons that hold while the item is unchanged, and has the same owner."""
     return [partition_fence, compare(key, "revision", revision)]
+
+
+def item_fences_for_token(key: str, partition_token: int, token: int) -> list[dict[str, Any]]:
+    """Return the comparisons that hold while :func:`item_token` gives ``token`` for this item."""
+    if token > partition_token:
+        return [compare(key, "revision", token)]
+    return [compare(key, "created", 0, ">"), compare(key, "revision", partition_token + 1, "<")]

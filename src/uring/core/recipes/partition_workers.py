@@ -28,6 +28,8 @@ REPORT_DELAY_SECONDS = 1.0
 partitions start first.
 """
 FAILING_MAX = 100
+ERRORS_MAX = 3
+"""For how many of the failing partitions a report has the error."""
 NOTICEABLE = 0.06
 """A load report is sent when the partitions' loads have changed by this fraction of the total load.
 Increases and decreases both count, and do not cancel out."""
@@ -131,6 +133,8 @@ class Report:
     """The fencing token of the newest partition that the worker has received."""
     failing: set[int] = field(factory=set)
     """The numbers of the partitions whose work keeps failing."""
+    errors: dict[int, str] = field(factory=dict)
+    """Their errors, for the protocol ``Work``.  A Python worker publishes them as its problems."""
     loads: dict[int, float] = field(factory=dict)
     unread_since: int = 0
     """The wall-clock time since which a node cannot deliver its messages to the worker, or 0."""
@@ -147,7 +151,8 @@ class Report:
 
     def encode(self) -> str:
         value = {"seen": self.seen, "failing": sorted(self.failing)[:FAILING_MAX]}
-        optional = {"loads": self.loads, "unread_since": self.unread_since}
+        errors = {number: self.errors[number] for number in sorted(self.errors)[:ERRORS_MAX]}
+        optional = {"loads": self.loads, "unread_since": self.unread_since, "errors": errors}
         return msgspec.json.encode(value | {k: it for k, it in optional.items() if it}).decode()
 
 

@@ -36,7 +36,7 @@ from uring.request_handlers.prefix_deletion import DeletePrefix
 from uring.request_handlers.rings import mring as ring
 from uring.request_handlers.rings import named_rings
 from uring.request_handlers.websocket.lock_holders import Holders
-from uring.request_handlers.websocket.work.messages import Join, Leave, Stopped
+from uring.request_handlers.websocket.work.messages import Failed, Join, Leave, Stopped
 
 RID_MIN = -(1 << 63)
 RID_MAX = (1 << 64) - 1
@@ -172,7 +172,7 @@ _KV: Commands = {
 }
 PROTOCOLS: dict[Protocol, Commands] = {
     "KV": _KV,
-    "Work": {"Join": Join, "Stopped": Stopped, "Leave": Leave, **_KV},
+    "Work": {"Join": Join, "Stopped": Stopped, "Leave": Leave, "Failed": Failed, **_KV},
     "MRing": {
         **_with_rid((*ring.COMMANDS, *named_rings.COMMANDS)),
         **CONTROL,

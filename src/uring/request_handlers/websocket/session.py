@@ -34,7 +34,7 @@ from uring.request_handlers.websocket.read_backpressure import PacedReads
 from uring.request_handlers.websocket.subscriptions import Send, Subscriptions
 from uring.request_handlers.websocket.unlocking import unlock
 from uring.request_handlers.websocket.work.commands import WorkCommands
-from uring.request_handlers.websocket.work.messages import Join, Leave, Stopped
+from uring.request_handlers.websocket.work.messages import Failed, Join, Leave, Stopped
 
 SendAll: TypeAlias = Callable[[Sequence[bytes]], None]
 Slot: TypeAlias = tuple[replies.BatchReply, int]
@@ -206,7 +206,7 @@ class Session:
         elif isinstance(arguments, Unlock):
             unlocking = unlock(self.engine, self.order, arguments)
             Deferred.fromCoroutine(self._reply_with(rid, unlocking, reply))
-        elif isinstance(arguments, Stopped | Leave):
+        elif isinstance(arguments, Stopped | Leave | Failed):
             Deferred.fromCoroutine(self._reply_with(rid, self._work.run(arguments), reply))
         elif isinstance(arguments, Task):
             self._run_task(arguments, reply)

@@ -10,13 +10,14 @@ from weakref import WeakValueDictionary
 from attrs import field, frozen
 from twisted.internet.defer import Deferred
 
-from uring.core.keyspace.commands import TxnResult
+from uring.core.keyspace.commands import Txn, TxnResult
 from uring.errors import Conflict, NotFound, NotSupported
 from uring.request_handlers.encoding import replies
 from uring.request_handlers.websocket.command_order import CommandOrder
 from uring.request_handlers.websocket.subscriptions import Subscriptions
+from uring.request_handlers.websocket.work.failures import outdated
 from uring.request_handlers.websocket.work.membership import Membership, not_owned
-from uring.request_handlers.websocket.work.messages import Join, Leave, Stopped
+from uring.request_handlers.websocket.work.messages import Failed, Join, Leave, Stopped
 from uring.request_handlers.websocket.work.worker_keys import WorkerKeys
 
 
@@ -56,7 +57,7 @@ class WorkCommands:
         streams.add(given.rid, membership)
         return membership
 
-    async def run(self, command: Stopped | Leave) -> Any:
+    async def run(self, command: Stopped | Leave | Failed) -> Any:
         """Return the data of the reply."""
         membership = self._streams.by_rid.get(command.join)
         if not isinstance(membership, Membership):
@@ -66,14 +67,21 @@ class WorkCommands:
             )
         if isinstance(command, Leave):
             return await self._order.run(partial(membership.leave, command.grace), None, False)
+        if isinstance(command, Failed):
+            change = membership.note_failure(command)
+            if change is not None and not await self._commit(change):
+                raise outdated(command)
+            return None
         release = membership.confirm(command.partition, command.token)
-        if release is not None:
-            # Unlike a task, this write does not hold up the next, so many are committed together.
-            answers: Deferred[Sequence[Any]] = Deferred()
-            self._order.submit(self._streams.engine, [release], answers.callback)
-            (result,) = await answers
-            if not isinstance(result, TxnResult):
-                raise replies.to_error(result)
-            if not result.succeeded:
-                raise not_owned(command.partition, command.token)
+        if release is not None and not await self._commit(release):
+            raise not_owned(command.partition, command.token)
         return {"released": release is not None}
+
+    async def _commit(self, txn: Txn) -> bool:
+        # Unlike a task, this write does not hold up the next, so many are committed together.
+        answers: Deferred[Sequence[Any]] = Deferred()
+        self._order.submit(self._streams.engine, [txn], answers.callback)
+        (result,) = await answers
+        if not isinstance(result, TxnResult):
+            raise replies.to_error(result)
+        return result.succeeded

@@ -3,18 +3,23 @@
 A watch only tells which items have changed.  They are then read together with the partition's
 ownership, which has two effects: a page never overtakes a change, and no item's fencing token is
 one that the partition's next owner can get.
+
+A watch never pauses, because each partition would then replay the history by itself.  If a worker
+falls far behind, the node forgets which items have changed, and later scans the partition for them.
+Only the names of removed items must be kept.
 """
 
 from __future__ import annotations
 
 import math
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import Any, Protocol
 
 from attrs import define, field
+from msgspec import Raw
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
@@ -31,15 +36,25 @@ from uring.core.recipes.assignments import COUNT_MAX, AssignmentKeys, ItemRecord
 from uring.core.recipes.items import item_fences, item_token
 from uring.core.recipes.partitions import partition_number
 from uring.core.watch import Notification, Sink, Subscription, Watch
-from uring.errors import Forbidden, TooLarge, UringError
+from uring.errors import Forbidden, Overloaded, TooLarge, UringError
+from uring.request_handlers.encoding.values import dumps
 from uring.request_handlers.websocket.work.messages import Item, ItemChanges, Items, Notice, Start
 
 PAGE_BYTES_MAX = 128 << 10
+"""How much is read at a time."""
+PAGES_PER_BACKLOG = 32
+"""Escapes and comparisons can make a page's messages many times larger than its keys."""
+MESSAGE_BYTES = 32_000
+"""The size of a message's items, unless one is larger.  Many libraries accept only 32 KiB."""
 ITEM_BYTES = 256
 """The approximate overhead of each item in a message.  It limits the items in a page."""
 CHANGES_PER_READ = 64
-CHANGED_MAX = 256
-"""With this many unsent changes, a partition's watch pauses."""
+CHANGED_MIN, CHANGED_MAX = 256, 10_000
+SCANNED_PER_CHANGE = 8
+"""A scan replaces a partition's unsent changes once it reads at most this many items for each, or
+at CHANGED_MAX changes, but never below CHANGED_MIN."""
+REMOVED_BYTES = 64
+"""The approximate memory overhead of a removed item's key."""
 
 _log = Logger(namespace="uring.websocket")
 
@@ -63,13 +78,25 @@ class ItemSender:
     engine: Engine
     _clock: Any
     keys: AssignmentKeys
-    page_bytes: int
+    _backlog_bytes: int
     receiver: Receiver
+    _removed_bytes: int = field(default=0, init=False)
+    """The memory that the keys of all unsent removals take."""
     _feeds: dict[int, _Feed] = field(factory=dict, init=False)
     _ready: OrderedDict[_Feed, None] = field(factory=OrderedDict, init=False)
     """The feeds that have something to send, in the order of their turns."""
     _next_turn: Any = field(default=None, init=False)
     _is_reading: bool = field(default=False, init=False)
+
+    @property
+    def page_bytes(self) -> int:
+        return min(PAGE_BYTES_MAX, max(1, self._backlog_bytes // PAGES_PER_BACKLOG))
+
+    def count_removed(self, keys: Iterable[bytes], sign: int) -> None:
+        """Account for removals that begin (+1) or cease (-1) to wait."""
+        self._removed_bytes += sign * sum(len(key) + REMOVED_BYTES for key in keys)
+        if sign > 0 and self._removed_bytes > self._backlog_bytes:
+            self.receiver.fail(Failure(Overloaded("too many removed items are unread; resume")))
 
     def start(self, start: Start) -> None:
         feed = self._feeds[start.partition] = _Feed(self, start)
@@ -116,8 +143,15 @@ class _Feed(Sink):
     _prefix: bytes = field(init=False)
     _cursor: bytes | None = field(init=False)
     """The key at which the next page begins, or None after the last page."""
+    _scan_from: int = field(default=0, init=False)
+    """The revision of the oldest change that the pages are for, or 0 if they have all items."""
+    _next_scan_from: int = field(default=0, init=False)
+    """The same for the scan that is due, because changes were forgotten, or 0 if none is."""
     _changed: dict[bytes, int] = field(factory=dict, init=False)
-    """The items whose changes have not been sent, with their sizes."""
+    """The added or changed items that have not been sent, with their sizes."""
+    _changed_from: int = field(default=0, init=False)
+    """No change in ``_changed`` has a lower revision."""
+    _removed: OrderedDict[bytes, None] = field(factory=OrderedDict, init=False)
     _count: int = field(default=0, init=False)
     _subscription: Subscription | None = field(default=None, init=False)
     _is_closed: bool = field(default=False, init=False)
@@ -142,18 +176,22 @@ class _Feed(Sink):
         self._is_closed = True
         if self._subscription is not None:
             self._subscription.close()
+        self._sender.count_removed(self._removed, -1)
+        self._removed.clear()
 
     async def send_next(self) -> None:
         if self._subscription is None:
             await self._subscribe()
-        if self._cursor is None:
+        if self._cursor is None and self._next_scan_from:
+            self._cursor = self._prefix
+            self._scan_from, self._next_scan_from = self._next_scan_from, 0
+        if self._cursor is None or self._scan_from:  # no change precedes the last page of Items
             await self._send_changes()
-        else:
+        if self._cursor is not None:
             await self._send_page(self._cursor)
-        if self._subscription is not None and not self._is_closed:
-            self._subscription.resume()
-            if self._cursor is not None or self._changed:
-                self._sender.add_turn(self)
+        has_more = self._cursor or self._next_scan_from or self._changed or self._removed
+        if has_more and not self._is_closed:
+            self._sender.add_turn(self)
 
     async def _read(self, *queries: Range) -> Sequence[RangeResult] | None:
         """Return the results, or None if the partition was stopped or has lost this owner."""
@@ -180,10 +218,13 @@ class _Feed(Sink):
                 await self._clear(errors)
 
     async def _clear(self, errors: Range) -> None:
-        """Delete the errors that a Python worker has stored, since this worker never would."""
+        """Delete the errors of earlier owners, unless this one resumes and has stored its own."""
         if (found := await self._read(errors)) and found[0].count:
-            fence = Compare(self._owner_key, "create", "=", self._start.token)
-            await write(self._sender.engine, Txn((fence,), (DeleteRange(errors.key, errors.end),)))
+            fences = (
+                Compare(self._owner_key, "create", "=", self._start.token),
+                Compare(errors.key, "mod", "<", self._start.token, errors.end),
+            )
+            await write(self._sender.engine, Txn(fences, (DeleteRange(errors.key, errors.end),)))
 
     async def _send_page(self, cursor: bytes) -> None:
         size = self._sender.page_bytes
@@ -191,25 +232,41 @@ class _Feed(Sink):
         if (found := await self._read(query)) is not None:
             (page,) = found
             self._cursor = page.items[-1].name + b"\0" if page.more else None
-            items = self._as_items(page.items)
-            self._send(Items, items, not page.more)
+            if self._scan_from:
+                changed = [each for each in page.items if each.mod_revision >= self._scan_from]
+                self._send_changed([each.name for each in changed], changed)
+            else:
+                self._send_listed(self._as_items(page.items), not page.more)
 
     async def _send_changes(self) -> None:
-        keys = []
+        # Both kinds get a share of each read, so that neither can starve the other.
+        share = CHANGES_PER_READ // 2 if self._changed else CHANGES_PER_READ
+        keys = [self._removed.popitem(last=False)[0] for _ in range(min(share, len(self._removed)))]
+        self._sender.count_removed(keys, -1)
         room = self._sender.page_bytes
-        for key in list(islice(self._changed, CHANGES_PER_READ)):
+        for key in list(islice(self._changed, CHANGES_PER_READ - len(keys))):
             if room > 0:
                 room -= self._changed.pop(key) + ITEM_BYTES
                 keys.append(key)
         if keys and (found := await self._read(*map(Range, keys))) is not None:
-            items = self._as_items(item for each in found for item in each.items)
-            present = {each.name for each in items}
-            removed = [name for key in keys if (name := self._name_in(key)) and name not in present]
-            if items or removed:
-                self._send(ItemChanges, items, removed)
+            self._send_changed(keys, [item for each in found for item in each.items])
 
-    def _send(self, kind: Callable[..., Notice], *fields: Any) -> None:
-        self._sender.receiver.send(kind(self._start.rid, self._start.partition, *fields))
+    def _send_listed(self, items: list[Item], is_last: bool) -> None:
+        about = self._start.rid, self._start.partition
+        parts = list(_split(items)) or [[]]
+        for part in parts:
+            self._sender.receiver.send(Items(*about, part, is_last and part is parts[-1]))
+
+    def _send_changed(self, keys: list[bytes], found: list[KeyValue]) -> None:
+        """Send the items in ``found``, and the rest of ``keys`` as removed."""
+        items = self._as_items(found)
+        present = {each.name for each in items}
+        removed = [name for key in keys if (name := self._name_in(key)) and name not in present]
+        about = self._start.rid, self._start.partition
+        for part in _split(removed):
+            self._sender.receiver.send(ItemChanges(*about, [], part))
+        for part in _split(items):
+            self._sender.receiver.send(ItemChanges(*about, part, []))
 
     def _name_in(self, key: bytes) -> str | None:
         """Return the name in an item's key, or None if it is no item of this partition."""
@@ -239,14 +296,51 @@ class _Feed(Sink):
 
     @property
     def full(self) -> bool:
-        return len(self._changed) >= CHANGED_MAX
+        return False
 
     def on_events(self, batch: Sequence[Notification]) -> None:
         changes = [event for each in batch for event in each.events if type(event) is Change]
-        self._changed.update((each.name, len(each.name) + len(each.new)) for each in changes)
         if added := sum(bool(each.new) - bool(each.old) for each in changes):
             self._add_to_count(added)
         self._sender.add_turn(self)
+        for each in changes:
+            if self._is_closed:
+                return
+            if each.new:
+                self._note_change(each)
+            elif each.name not in self._removed:
+                self._changed.pop(each.name, None)
+                self._removed[each.name] = None
+                self._sender.count_removed([each.name], +1)
+
+    def _note_change(self, change: Change) -> None:
+        if change.name in self._removed:
+            del self._removed[change.name]
+            self._sender.count_removed([change.name], -1)
+        if self._next_scan_from:
+            return
+        if not self._changed:
+            self._changed_from = change.revision
+        self._changed[change.name] = len(change.name) + len(change.new)
+        if len(self._changed) >= min(
+            max(CHANGED_MIN, self._count / SCANNED_PER_CHANGE), CHANGED_MAX
+        ):
+            self._next_scan_from = self._changed_from
+            self._changed.clear()
 
     def ended(self, error: UringError, resume: int | None) -> None:
         self._sender.receiver.fail(Failure(error))
+
+
+def _split(entries: Iterable[Item | str]) -> Iterator[list[Any]]:
+    """Yield the encoded ``entries``, in one list for each message."""
+    part: list[Raw] = []
+    size = 0
+    for text in map(dumps, entries):
+        if part and size + len(text) > MESSAGE_BYTES:
+            yield part
+            part, size = [], 0
+        part.append(Raw(text))
+        size += len(text) + len(",")
+    if part:
+        yield part

@@ -31,13 +31,20 @@ from uring.request_handlers.encoding import replies
 from uring.request_handlers.encoding.values import dumps
 from uring.request_handlers.recipe_transactions import as_command
 from uring.request_handlers.websocket.command_order import CommandOrder
-from uring.request_handlers.websocket.work.items import PAGE_BYTES_MAX, ItemSender
-from uring.request_handlers.websocket.work.messages import Drained, Join, Notice, Start, Stop
+from uring.request_handlers.websocket.work.failures import error_text, ownership_of, store_error
+from uring.request_handlers.websocket.work.items import ItemSender
+from uring.request_handlers.websocket.work.messages import (
+    Drained,
+    Failed,
+    Join,
+    Joined,
+    Notice,
+    Start,
+    Stop,
+)
 from uring.request_handlers.websocket.work.reports import Reporter
+from uring.request_handlers.websocket.work.reservation import Reservation
 from uring.request_handlers.websocket.work.worker_keys import WorkerKeys, leave, register
-
-PAGES_PER_BACKLOG = 32
-"""Escapes and comparisons can make a page's message many times larger than its keys."""
 
 _log = Logger(namespace="uring.websocket")
 
@@ -76,6 +83,7 @@ class Membership(Sink):
     _reporter: Reporter | None = field(default=None, init=False)
     """None until the Join is answered."""
     _items: ItemSender | None = field(default=None, init=False)
+    _reservation: Reservation | None = field(default=None, init=False)
     _is_lost: bool = field(default=False, init=False)
     _is_closed: bool = field(default=False, init=False)
 
@@ -100,6 +108,8 @@ class Membership(Sink):
             each.close()
         if self._items is not None:
             self._items.close()
+        if self._reservation is not None:
+            self._reservation.close()
         if self._reporter is not None:
             self._reporter.close(is_registered=not self._is_lost)
 
@@ -138,25 +148,30 @@ class Membership(Sink):
         self._owned = {each.number: each for each in filter(found.is_served, found.owned)}
         self._unsent = OrderedDict.fromkeys(self._owned)
         self._begin_reports(found.reports.get(keys.lease, WorkerReport()))
-        data = {
-            "token": self._token,
-            "revision": revision,
-            "count": found.count,
-            "drained": bool(self._about.drained),
-            "partitions": {number: each.token for number, each in self._owned.items()},
-        }
+        tokens = {number: each.token for number, each in self._owned.items()}
+        data = Joined(self._token, revision, found.count, bool(self._about.drained), tokens)
         self._send(replies.reply(self._given.rid, 200, data))
         self.resume()
+        self._follow_reservation()
+
+    def _follow_reservation(self) -> None:
+        about = self._about
+        is_reserved = about.is_restarting and not about.is_leaving
+        if is_reserved and self._reservation is None and not self._is_closed:
+            self._reservation = Reservation(self._engine, self.keys, about.name, self.fail)
+            self._reservation.start()
 
     def _begin_reports(self, last: WorkerReport) -> None:
         report = Report(last.seen, loads=dict(last.loads), unread_since=last.unread_since)
+        report.failing = self._owned.keys() & last.failing
+        report.errors = {n: text for n, text in last.errors.items() if n in report.failing}
         self._reporter = Reporter(self._engine, self._clock, self.keys, self._token, report)
         if self.keys.assignments is not None:
             # Until a partition is counted again, it keeps its load.
             report.item_counts = {n: round(it) for n, it in last.loads.items() if n in self._owned}
             keys = AssignmentKeys(self.keys.assignments)
-            size = min(PAGE_BYTES_MAX, max(1, self._limits.backlog_bytes // PAGES_PER_BACKLOG))
-            self._items = ItemSender(self._engine, self._clock, keys, size, self)
+            backlog = self._limits.backlog_bytes
+            self._items = ItemSender(self._engine, self._clock, keys, backlog, self)
 
     def confirm(self, number: int, token: int) -> Txn | None:
         """Return the transaction that releases a stopped partition, or None if it stays reserved.
@@ -177,6 +192,16 @@ class Membership(Sink):
         key = self.keys.of_set.owner(self.keys.lease, number)
         release = release_op(key, ownership.count, ownership.next, False)
         return as_command(Transaction([compare(key, "created", token)], [release]))
+
+    def note_failure(self, given: Failed) -> Txn | None:
+        """Record a partition's error, or return the transaction that stores an item's."""
+        self._require_reply()
+        assert self._reporter is not None
+        owned = ownership_of(given, self._owned)
+        if given.item is not None:
+            return store_error(self.keys, owned, given.item, given)
+        self._reporter.set_error(owned.number, error_text(given))
+        return None
 
     async def leave(self, grace: float) -> None:
         self._require_reply()
@@ -279,11 +304,11 @@ class Membership(Sink):
         now = load(self.keys.name, filter(None, [change.kv]))
         if change.name == stored(self.keys.worker):
             self._update_worker(now.workers.get(lease), change.revision)
-        elif (report := now.reports.get(lease)) and report.unread_since:
-            if not self._reporter.report.unread_since:
-                self._reporter.store_again()
+        elif report := now.reports.get(lease):
+            self._reporter.note_stored(report.unread_since)
         else:
-            for each in load(self.keys.name, filter(None, [change.previous])).owned:
+            previous = load(self.keys.name, filter(None, [change.previous])).owned
+            for each in previous:
                 self._owned.pop(each.number, None)
                 self._unsent[each.number] = None
             for each in now.owned:
@@ -291,6 +316,9 @@ class Membership(Sink):
                 if each.token > self._token and not each.ownership.released:
                     self._owned[each.number] = each
                     self._unsent[each.number] = None
+            for each in previous:
+                if each.number not in self._owned:
+                    self._reporter.set_error(each.number, None)
 
     def _update_worker(self, about: WorkerRecord | None, revision: int) -> None:
         rid = self._given.rid
@@ -302,6 +330,7 @@ class Membership(Sink):
         self._unsent |= dict.fromkeys(self._owned)
         if bool(about.drained) != bool(before.drained) and not about.is_leaving:
             self.send(Drained(rid, bool(about.drained)))
+        self._follow_reservation()
 
     def ended(self, error: UringError, resume: int | None) -> None:
         self.fail(Failure(error))

@@ -8,7 +8,16 @@ from msgspec import Meta, Struct
 
 from uring.core.recipes.partition_workers import GRACE_SECONDS
 from uring.core.recipes.partitions import COUNT_MAX
-from uring.request_handlers.arguments import Arguments, Id, LeaseId, Prefix, Revision, Stamp, Ttl
+from uring.request_handlers.arguments import (
+    Arguments,
+    Id,
+    Key,
+    LeaseId,
+    Prefix,
+    Revision,
+    Stamp,
+    Ttl,
+)
 
 Comparisons: TypeAlias = Annotated[
     list[dict[str, Any]], Meta(description="The field compare of a Txn that saves a checkpoint")
@@ -20,7 +29,6 @@ class Join(Arguments, frozen=True):
     """Join ``partitions`` or ``assignments`` as a worker, or resume with the reply's ``token``.
 
     With ``ttl``, also grant the lease.  The node then sends Start and Stop, until Lost or Ended.
-    The reply's data has token, revision, count, drained, and in partitions each fencing token.
     """
 
     rid: int
@@ -42,10 +50,7 @@ class Join(Arguments, frozen=True):
 
 
 class Stopped(Arguments, frozen=True):
-    """Confirm a Stop, once the partition's work has ended and its last checkpoint is saved.
-
-    The reply's data has released, which is false if the partition is reserved for a restart.
-    """
+    """Confirm a Stop, once the partition's work has ended and its last checkpoint is saved."""
 
     rid: int
     join: JoinRid
@@ -59,6 +64,33 @@ class Leave(Arguments, frozen=True):
     rid: int
     join: JoinRid
     grace: Annotated[float, Meta(ge=0, le=24 * 3600)] = GRACE_SECONDS
+
+
+class Failed(Arguments, frozen=True):
+    """Report that the work on an ``item`` or a ``partition`` fails, or with null, has recovered.
+
+    ``token`` is the fencing token of that work.  The first 500 characters of ``error`` are kept.
+    """
+
+    rid: int
+    join: JoinRid
+    token: Id
+    error: Annotated[str, Meta(min_length=1)] | None
+    item: Key | None = None
+    partition: int | None = None
+
+
+class Joined(Struct, frozen=True):
+    """The worker's ``token`` for a resume, and the fencing token of each of its ``partitions``.
+
+    If ``revision`` is below a token that the worker has seen, the cluster has gone back in time.
+    """
+
+    token: int
+    revision: int
+    count: int
+    drained: bool
+    partitions: dict[int, int]
 
 
 class Notice(Struct, frozen=True):

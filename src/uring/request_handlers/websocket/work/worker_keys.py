@@ -144,14 +144,23 @@ async def _require_set(engine: Engine, keys: WorkerKeys) -> None:
 
 async def leave(engine: Engine, keys: WorkerKeys, about: WorkerRecord, grace: float) -> None:
     """Mark the worker as leaving.  Nothing removes that mark, so no Start can follow its Stops."""
-    changes: dict[str, Any] = {"weight": 0, "drained": 0}
-    also = []
-    if is_awaited(about.name, grace, bool(about.drained)):
-        # With its weight, the worker keeps its partitions until its lease ends.
-        changes = {"is_restarting": True}
+    if not is_awaited(about.name, grace, bool(about.drained)) or about.is_leaving:
+        await hand_over(engine, keys)
+    elif not about.is_restarting:  # the Leave after a resume must not extend the grace
+        # With its weight, the worker keeps its partitions until its lease or the grace ends.
         (waiting,) = await write(engine, Grant(round(max(1.0, grace) * 1000)))
-        also.append(reserve_op(keys.of_set, about.name, keys.lease, waiting.id))
+        reserve = reserve_op(keys.of_set, about.name, keys.lease, waiting.id)
+        await _change_worker(engine, keys, {"is_restarting": True}, reserve)
 
+
+async def hand_over(engine: Engine, keys: WorkerKeys) -> None:
+    """Let each of the worker's partitions move as soon as its Stop is confirmed."""
+    await _change_worker(engine, keys, {"weight": 0, "drained": 0})
+
+
+async def _change_worker(
+    engine: Engine, keys: WorkerKeys, changes: dict[str, Any], *also: dict[str, Any]
+) -> None:
     def mark(found: RangeResult) -> Txn:
         if (own := kv.found(found)) is None:
             raise lost()

@@ -25,7 +25,7 @@ from uring.request_handlers.cluster.node_status import (
 from uring.request_handlers.cluster.readiness import Checks, ready, report
 from uring.request_handlers.encoding import replies
 from uring.request_handlers.job_summary.all_jobs import summary_for_metrics
-from uring.request_handlers.websocket.asyncapi import asyncapi
+from uring.request_handlers.websocket.description.asyncapi import asyncapi
 from uring.server.api.dashboard import Dashboard, page, wants_page
 from uring.server.api.expected_cluster import membership
 from uring.server.api.rest.base_routes import as_json, refuse, sized
