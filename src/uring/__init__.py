@@ -98,8 +98,9 @@ A program:
 
   - ``doctor``, ``incident``, ``import_export``, ``init`` and ``rings``: the work behind those
     commands.
-  - ``command_under_lock`` and ``child_guard``: run, signal and end the program of ``uring lock``,
-    ``elect`` and ``cron``.
+  - ``command_under_lock``, ``processes`` and ``child_guard``: run, signal and kill the program of
+    ``uring lock``, ``elect``, ``cron`` and ``work``.  ``command_job`` makes a job of that program,
+    and ``checkpoint_file`` stores its checkpoints.
   - ``one_machine``: runs the node and the command of ``uring up -- COMMAND``.
   - ``local_cluster``: starts the nodes of ``uring up``.  ``load_generator``: ``uring bench``.
 

@@ -19,6 +19,7 @@ NEED_NOT_ASK = {
     ),
     "they delete no data": (
         "lock, elect, cron, run, up, init, schedules pause, schedules resume, schedules run, "
+        "work items, work partitions, work timers, "
         "timers pause, timers resume, timers retry, timers trigger, "
         "lease grant, lease keep-alive, partitions drain, partitions end-wait, partitions pause, "
         "partitions resize, partitions resume, partitions undrain, ring dismiss, ring upgrade, "

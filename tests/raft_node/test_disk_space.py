@@ -176,6 +176,16 @@ class ReserveTests(NodeTestCase):
         space.reported(2, True, 1.0)
         self.assertIsInstance(space.refusal(reservation, leader=2), DiskFull)
 
+    def test_small_checkpoints_are_admitted_and_new_ones_stop_first(self) -> None:
+        harness = self.watched()
+        old, new = put("checkpoints/items/a/b", "2"), put("checkpoints/partitions/a/1/0", "2")
+        self.answer(harness, old)
+        never = [put("checkpoints/items/a/b", "x" * 1025), put("checkpoints/other", "2")]
+        for used, expected in (0.7, []), (0.9, [new]), (1.0, [old, new]):
+            harness.node.space.reported(2, True, used)
+            refused = [it for it in (old, new, *never) if harness.node.space.refusal(it, leader=2)]
+            self.assertEqual(refused, [*expected, *never])
+
     def test_results_stop_before_locks_do(self) -> None:
         space = self.watched().node.space
         commands = put("timers/a/history/b", ""), put("timers/a/failed/b", ""), Grant(1000)

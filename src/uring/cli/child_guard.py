@@ -1,8 +1,9 @@
-"""Terminates the command run by ``uring lock`` and its descendants, even if ``uring`` is killed.
+"""Terminates the user's commands and their descendants, even if ``uring`` is killed.
 
-If ``uring`` dies, its lease expires and another process acquires the lock.  The command must not
-keep running after that.  A separate guard process therefore reads the command's PIDs from a pipe.
-When ``uring`` dies, the pipe closes, and the guard terminates those processes.
+If ``uring`` dies, its lease expires and another process takes over.  A command must not keep
+running after that.  A separate guard process therefore reads the commands' PIDs from a pipe.  When
+``uring`` dies, the pipe closes, and the guard terminates those processes.  The witness counts the
+guard as a descendant of ``uring``, so it revokes the lease only after that.
 
 Linux's parent-death signal (PR_SET_PDEATHSIG) could do this only for the command itself, not for
 its descendants.
@@ -11,151 +12,121 @@ its descendants.
 from __future__ import annotations
 
 import os
-import select
+import shutil
 import signal
-import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+import tempfile
+from contextlib import suppress
+from math import inf
+from pathlib import Path
+from struct import Struct
+from subprocess import DEVNULL, Popen
+from threading import Lock
+from typing import Self
 
-from uring.client.witness.program import open_pidfd, signal_pidfd
+from uring.cli.processes import ProcessTree, Sessions
+from uring.utils.runtime import descendants
 
-POLL_SECONDS = 0.01
+_RECORD = Struct("qd")
+"""A PID, and the last moment for its SIGKILL, or 0 if its processes are gone."""
 
 
-class ProcessTree:
-    """A set of processes and their descendants.
+class Guard:
+    """A context manager that runs a guard process.
 
-    The processes are tracked individually, because the command cannot have its own process group.
-    It must stay in the terminal's foreground group to read input and receive Ctrl-C.
+    If this process dies inside the block, or the block raises, the guard sends SIGTERM to the
+    registered processes and their descendants, then SIGKILL after ``grace`` seconds.
+
+    :param has_sessions: Whether each registered process leads its own session.
     """
 
-    def __init__(self, on_descendant: Callable[[int], None] = lambda pid: None) -> None:
-        self._on_descendant = on_descendant
-        self._pidfds: dict[int, int | None] = {}
-        """Maps each PID to its pidfd, or to None if the system has no pidfds.  Unlike a PID, a
-        pidfd can never come to refer to another process."""
+    def __init__(self, grace: float, has_sessions: bool = False) -> None:
+        self.folder_prefix = f"uring-{os.urandom(8).hex()}-"
+        """The guard also deletes the temporary folders that have this prefix."""
+        self._arguments = [str(grace), str(int(has_sessions)), self.folder_prefix]
+        self._deadlines: dict[int, float] = {}
+        self._lock = Lock()
+
+    def __enter__(self) -> Self:
+        """Raises OSError if the guard cannot be started."""
+        # The reading end stays open here, for a guard that replaces a killed one.
+        self._reader, self._writer = os.pipe()
+        self._process = self._start()
+        return self
+
+    def __exit__(self, kind: object, *raised: object) -> None:
+        if kind is None:
+            self._process.kill()  # so that it leaves the registered processes alone
+        with self._lock:
+            writer, self._writer = self._writer, -1
+        os.close(writer)
+        os.close(self._reader)
+        self._process.wait()
+
+    def _start(self) -> Popen[bytes]:
+        return Popen(
+            [sys.executable, "-P", "-m", __name__, *self._arguments],
+            stdin=self._reader,
+            stdout=DEVNULL,
+            pass_fds=descendants.writing_ends(),
+            # Signals that are sent to our process group, such as Ctrl-C, must not kill the guard.
+            start_new_session=True,
+        )
+
+    def revive(self) -> None:
+        """Replace the guard if it has been killed."""
+        with self._lock:
+            if self._writer >= 0 and self._process.poll() is not None:
+                self._process = self._start()
+                for pid, kill_by in self._deadlines.items():
+                    self._write(pid, kill_by)
 
     def add(self, pid: int) -> None:
-        """Track a process.  It stays tracked even if its parent exits."""
-        if self._is_running(pid):
-            return
-        try:
-            self._pidfds[pid] = open_pidfd(pid)
-        except ProcessLookupError:
-            pass
-        except OSError:
-            self._pidfds[pid] = None
+        """Register a process.  A forked child can call this method too."""
+        self._write(pid, inf)
 
-    def terminate(self, grace: float) -> None:
-        """Send SIGTERM, then SIGKILL to any survivors after ``grace`` seconds."""
-        self._send(signal.SIGTERM)
-        self.wait(grace)
-        self._send(signal.SIGKILL)
+    def set_deadline(self, pid: int, kill_by: float) -> None:
+        with suppress(OSError):  # the next call tries again
+            self.revive()
+        with self._lock:
+            if self._deadlines.get(pid) != kill_by:
+                self._deadlines[pid] = kill_by
+                self._write(pid, kill_by)
 
-    def _send(self, number: int) -> None:
-        found = list(filter(self._is_running, self._pidfds))
-        for pid in found:
-            # Suspend the process, so that it cannot fork while its children are being listed.
-            self._signal(pid, signal.SIGSTOP)
-            for child in children(pid):
-                if not self._is_running(child):
-                    self.add(child)
-                    self._on_descendant(child)
-                    found.append(child)
-        for pid in found:
-            self._signal(pid, number)
-            self._signal(pid, signal.SIGCONT)
+    def forget(self, pid: int) -> None:
+        with self._lock:
+            self._deadlines.pop(pid, None)
+            self._write(pid, 0)
 
-    def wait(self, seconds: float = float("inf")) -> None:
-        """Wait until all tracked processes have exited, for at most ``seconds``."""
-        deadline = time.monotonic() + seconds
-        while any(map(self._is_running, list(self._pidfds))) and time.monotonic() < deadline:
-            time.sleep(POLL_SECONDS)
-
-    def close(self) -> None:
-        """Stop tracking the processes, and close their pidfds."""
-        pidfds, self._pidfds = self._pidfds, {}
-        for pidfd in pidfds.values():
-            if pidfd is not None:
-                os.close(pidfd)
-
-    def _is_running(self, pid: int) -> bool:
-        if pid not in self._pidfds:
-            return False
-        pidfd = self._pidfds[pid]
-        if pidfd is None:
-            return self._signal(pid, 0)
-        ended = select.poll()
-        ended.register(pidfd, select.POLLIN)
-        return not ended.poll(0)
-
-    def _signal(self, pid: int, number: int) -> bool:
-        """Send a signal; return False if the process has exited, or belongs to another user."""
-        try:
-            pidfd = self._pidfds[pid]
-            if pidfd is None:
-                os.kill(pid, number)
-            else:
-                signal_pidfd(pidfd, number)
-        except OSError, KeyError:
-            return False
-        return True
+    def _write(self, pid: int, kill_by: float) -> None:
+        with suppress(OSError):  # the block has been left
+            os.write(self._writer, _RECORD.pack(pid, kill_by))
 
 
-def children(pid: int) -> list[int]:
-    import psutil  # slow to import, and most commands exit without a search for their children
-
-    try:
-        return [child.pid for child in psutil.Process(pid).children()]
-    except psutil.Error, OSError:  # the process has exited, or is invisible
-        return []
-
-
-@contextmanager
-def guarded(grace: float) -> Iterator[Callable[[int], None]]:
-    """Start a guard process, and yield a function that registers a PID with the guard.
-
-    If this process dies inside the ``with`` block, the guard sends SIGTERM to the registered
-    processes and their descendants, then SIGKILL after ``grace`` seconds.  The yielded function can
-    also be called in a forked child.
-
-    Raises OSError if the guard cannot be started.
-    """
-    guard = subprocess.Popen(
-        [sys.executable, "-P", "-m", __name__, str(grace)],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.DEVNULL,
-        # Use a new session, so that signals sent to our process group, such as Ctrl-C, do not kill
-        # the guard.
-        start_new_session=True,
-    )
-    assert guard.stdin is not None
-    pipe = guard.stdin.fileno()
-
-    def add(pid: int) -> None:
-        with suppress(OSError):  # The write fails if the guard has been killed.
-            os.write(pipe, b"%d\n" % pid)
-
-    # On success, kill the guard so that it leaves the registered processes alone.  On an exception,
-    # leaving the block closes the guard's pipe instead, and waits until the guard has terminated
-    # those processes.
-    with guard:
-        yield add
-        guard.kill()
-
-
-def main(grace: float) -> None:
+def main(grace: float, has_sessions: bool, folder_prefix: str) -> None:
     # A service manager sends these signals to all of a service's processes.  Ignore them, because
     # the guard must outlive its parent.
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
-    processes = ProcessTree()
-    for line in sys.stdin:
-        processes.add(int(line))
-    processes.terminate(grace)
+    processes = Sessions() if has_sessions else ProcessTree()
+    deadlines: dict[int, float] = {}
+    while record := sys.stdin.buffer.read(_RECORD.size):
+        pid, kill_by = _RECORD.unpack(record)
+        if not kill_by:
+            processes.forget(pid)
+            deadlines.pop(pid, None)
+            continue
+        if pid not in deadlines:
+            processes.add(pid)
+        deadlines[pid] = kill_by
+    kill_by = min(deadlines.values(), default=inf)
+    processes.terminate(grace, lambda: kill_by)
+    if kill_by < inf:  # otherwise there is no lease, whose next holder would have to wait
+        processes.kill(until=kill_by + grace)
+    with suppress(OSError):
+        for folder in Path(tempfile.gettempdir()).glob(f"{folder_prefix}*"):
+            shutil.rmtree(folder, ignore_errors=True)
 
 
 if __name__ == "__main__":
-    main(float(sys.argv[1]))
+    main(float(sys.argv[1]), bool(int(sys.argv[2])), sys.argv[3])

@@ -18,7 +18,7 @@ from uring.cli.progress import warn
 from uring.cli.settings import Settings
 from uring.utils.inputs.environment import clean
 from uring.utils.inputs.files import InputError
-from uring.utils.inputs.misspellings import PREFIX, unknown_variables
+from uring.utils.inputs.misspellings import PREFIX, VERBATIM, unknown_variables
 from uring.utils.system.windows import refuse_windows
 
 if TYPE_CHECKING:
@@ -44,6 +44,7 @@ COMMANDS: dict[str, dict[str, str]] = {
         "cron": "Run a scheduled command on one of several machines.",
         "schedules": "Show, pause, or trigger schedules.",
         "timers": "List, set, retry, or cancel timers.",
+        "work": "Run a command for each item, partition or timer.",
         "run": "Run a partition worker with immediate failover.",
         "lease": "Manage leases, which make keys expire.",
         "assignments": "List, add, or remove the items that workers share.",
@@ -145,9 +146,7 @@ def _clean_variables() -> None:
     This modifies ``os.environ``, because click reads the variables from there.
     """
     for name, value in list(os.environ.items()):
-        # Do not alter the peer secret, because it is meant for child processes: the nodes of
-        # ``uring up``, or a command that runs under a lock.
-        if name.startswith(PREFIX) and name != "URING_PEER_SECRET":
+        if name.startswith(PREFIX) and name not in VERBATIM:
             os.environ[name] = clean(value)
 
 

@@ -127,3 +127,23 @@ def give_up_call_of(run: Any) -> GiveUpCall | None:
 async def serve_items(items: Any, work: Callable[[Any], Any], **options: Any) -> None:
     """Like ``Assignments.run``, but leave the handling of signals to the caller."""
     await core_of(items)._serve(work, **options)
+
+
+def advise_when_full(items: Any, remedy: str) -> None:
+    """Replace the advice in the error of an item beyond ``max_items``."""
+    core_of(items)._remedy = remedy
+
+
+def await_interrupted_jobs(service: Any) -> None:
+    """Keep a timed-out or interrupted run claimed until its job returns.  Call this before run."""
+    core_of(service)._awaits_return = True
+
+
+def hand_over_runs(service: Any) -> None:
+    """Interrupt a stopping worker's jobs, as ``shutdown_timeout`` does.  Call this in the loop."""
+    core_of(service)._on_shutdown_timeout()
+
+
+def exclusive_until(holder: Any) -> float:
+    """Return the time until which a lock, run, partition or item surely has no other holder."""
+    return core_of(holder)._exclusive_until

@@ -14,7 +14,7 @@ from tests.selection import real_starts
 from tests.support.disk import directory_in_memory
 from tests.support.programs import Program, environment, python
 from tests.support.waiting import HEALTH_CHECK_SECONDS, WAIT_SECONDS, wait_until
-from uring.cli.child_guard import children
+from uring.cli.processes import children
 from uring.client.sync import Client
 
 UP = python("-m", "uring", "up")

@@ -16,7 +16,7 @@ from tests.selection import slow
 from tests.support.asgi_servers import require_modules
 from tests.support.programs import paused, python
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.cli.child_guard import children
+from uring.cli.processes import children
 
 FORWARDED = ("SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGUSR1")
 JOB_CONTROL = ("SIGTTIN", "SIGTTOU")

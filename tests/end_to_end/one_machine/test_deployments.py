@@ -13,7 +13,7 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 URING = python("-m", "uring")
 ROUTER = """
 import asyncio, os
-from uring.cli.child_guard import children
+from uring.cli.processes import children
 from uring.client.sync import Client
 from uring.integrations.asgi import Router
 

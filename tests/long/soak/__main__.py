@@ -14,7 +14,7 @@ from tests.long.soak.plot import plot
 from tests.long.soak.samples import Sample, curves, growth, measure
 from tests.support.nodes import running_nodes
 from tests.support.programs import Program, python
-from uring.cli.child_guard import children
+from uring.cli.processes import children
 from uring.client.sync import Client
 from uring.errors import UringError
 

@@ -41,17 +41,16 @@ _LOCK_HELP = f"""Run COMMAND while holding the lock NAME.
 For example: uring lock backup -- ./backup.sh
 
 Without --limit or --shared, only one process at a time can hold a lock.  "uring lock" exits with
-COMMAND's exit code.  If the lock is lost, COMMAND is stopped (SIGTERM, then SIGKILL after
-{GRACE_SECONDS:g} seconds) and the exit code is {exit_codes.LOST}.
+COMMAND's exit code.  If the lock is lost, COMMAND gets SIGTERM, and SIGKILL after a twentieth of
+the TTL, which is before its lease can expire.  The exit code is then {exit_codes.LOST}.
 
 COMMAND receives the fencing token in URING_LOCK_TOKEN and the lock's key in URING_LOCK_KEY.
 Without COMMAND, the token and key are printed, and the lock is held until Ctrl-C.
 
 COMMAND inherits all open file descriptors, and handles Ctrl-C itself, unless it creates its own
-process group, as "timeout" does.  In that case, and on SIGTERM, COMMAND and its children are
-stopped before the lock is released.  If this process is killed, a guard process stops them: it
-sends SIGTERM, and SIGKILL after a quarter of the TTL (at most ten seconds).  Daemonized processes
-survive.
+process group, as "timeout" does.  In that case, and on SIGTERM, COMMAND and its children get
+SIGTERM, and SIGKILL after {GRACE_SECONDS:g} seconds, before the lock is released.  If this process
+is killed, a guard process stops them, within a quarter of the TTL.  Daemonized processes survive.
 
 If --wait runs out, the exit code is 3, or 4 if no node responded.
 """

@@ -9,7 +9,7 @@ from uring.cli.parameter_types import KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.sync import Client
-from uring.core.recipes import assignments, partitions, problems, rate_limits
+from uring.core.recipes import assignments, checkpoints, partitions, problems, rate_limits
 from uring.core.recipes.jobs import timers
 from uring.core.recipes.jobs.schedules import keys as schedules
 
@@ -19,6 +19,7 @@ PRESETS = {
         timers.PREFIX,
         assignments.PREFIX,
         partitions.PREFIX,
+        *checkpoints.PREFIXES,
         rate_limits.PREFIX,
         problems.PREFIX,
     )
@@ -41,8 +42,8 @@ def token() -> None:
 @click.option(
     "--preset",
     type=click.Choice(list(PRESETS)),
-    help="Limit access to the keys of schedules, timers, items, partitions, rate limits and "
-    "problem reports.  Add --prefix for the program's own keys and locks.",
+    help="Limit access to the keys of schedules, timers, items, partitions, checkpoints, rate "
+    "limits and problem reports.  Add --prefix for the program's own keys and locks.",
 )
 @click.option(
     *("--prefix", "prefixes"),

@@ -13,8 +13,8 @@ from threading import Thread
 
 from attrs import define, field
 
-from uring.cli.child_guard import ProcessTree, children
 from uring.cli.one_machine.signals import SPREAD_SECONDS, SignalProbe
+from uring.cli.processes import ProcessTree, children
 from uring.cli.progress import warn
 from uring.client.witness.program import is_from_terminal
 

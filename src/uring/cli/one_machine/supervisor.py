@@ -12,7 +12,7 @@ from subprocess import Popen
 
 import click
 
-from uring.cli.child_guard import children, guarded
+from uring.cli.child_guard import Guard
 from uring.cli.command_under_lock import GRACE_SECONDS, start_guarded
 from uring.cli.exit_codes import BY_SIGNAL, FAILED, Stop, code_of_process
 from uring.cli.one_machine import signals
@@ -28,6 +28,7 @@ from uring.cli.one_machine.empty_start import EmptyStart
 from uring.cli.one_machine.folder import NodeFolder
 from uring.cli.one_machine.node import SupervisedNode, listen
 from uring.cli.one_machine.placement import placement_warnings
+from uring.cli.processes import children
 from uring.cli.progress import warn
 from uring.client.configuration import ONE_MACHINE_VARIABLE
 from uring.client.local_cluster import (
@@ -162,14 +163,14 @@ class Supervisor:
         if environment.get("LISTEN_PID") == str(os.getpid()):
             words = (*_PASS_SOCKETS, *words)
         with signals.blocked():
-            guard = self._resources.enter_context(guarded(GRACE_SECONDS))
+            guard = self._resources.enter_context(Guard(GRACE_SECONDS))
         unrelated = set(children(os.getpid()))
         self._exit_on_signal(0)
         process = start_guarded(words, environment, guard, ignored=self._ignored)
         # The probe starts last, so that it cannot receive a signal which the command has missed.
         probe = self._resources.enter_context(closing(signals.SignalProbe()))
         unrelated.add(probe.process.pid)
-        return Command(process, probe, guard, lambda pid: pid in {*unrelated, node.process.pid})
+        return Command(process, probe, guard.add, lambda pid: pid in {*unrelated, node.process.pid})
 
     def _environment(self, address: str) -> dict[str, str]:
         environment = dict(os.environ)

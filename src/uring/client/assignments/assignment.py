@@ -60,6 +60,10 @@ class Assignment(FencedKey, Generic[Data]):
         return self._loss is None and self._part.is_held
 
     @property
+    def _exclusive_until(self) -> float:
+        return self._part._exclusive_until
+
+    @property
     def _is_outdated(self) -> bool:
         return self._part._is_outdated
 

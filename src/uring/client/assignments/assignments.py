@@ -75,6 +75,7 @@ class Assignments(Generic[Data]):
     """
 
     _can_fork = True
+    _remedy: str | None = None
     name: str
     """The name of the set."""
 
@@ -279,6 +280,7 @@ class Assignments(Generic[Data]):
             partitions = self._partitions = self._new_partitions()
         scopes = partial(WorkScopes, self._context.tracers, self.name)
         shared = Work(runtime, work, max_items, partitions._stop_and_exit, self._data_type, scopes)
+        shared.remedy = self._remedy
         self._running_in = runtime.current_loop()
         self._is_running = True
         try:

@@ -49,6 +49,8 @@ class Work:
     on_exit: Callable[[SystemExit], None]
     data_type: DataType
     open_scopes: Callable[[Attributes], WorkScopes]
+    remedy: str | None = None
+    """What to do about too many items, if the user does not call ``run`` directly."""
     _running: int = field(default=0, init=False)
     _has_warned: bool = field(default=False, init=False)
 
@@ -66,7 +68,7 @@ class Work:
         remedy = "start more workers, or raise max_items"
         if self.runtime.has_blocking_work:
             remedy = f"each needs a thread, so use the asyncio client, {remedy}"
-        text = f"this worker already serves {self.max_items} items; {remedy}"
+        text = f"this worker already serves {self.max_items} items; {self.remedy or remedy}"
         if not self._has_warned:
             self._has_warned = True
             self.runtime.log.error("some items are not served: {error}", error=text)

@@ -57,7 +57,7 @@ class Drain:
 
     async def wait_for(self, serving: Task[None]) -> None:
         """Wait until the worker's task has finished, or is no longer worth waiting for."""
-        if self.timeout == math.inf:
+        if self.timeout == math.inf or (self._job is not None and self._job.awaits_return):
             await serving.wait()
             return
         await self._changed.until(lambda: self._began is not None or self._is_closed)

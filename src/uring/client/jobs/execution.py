@@ -307,7 +307,7 @@ class Execution:
         if self._stage is not Stage.CALLING or cancel is None:
             return
         self._cancel_call = None
-        stuck_at = self._deadline + GRACE_SECONDS
+        stuck_at = self._deadline + self._grace
         # If the run was lost for a reason other than its time limit, kill a stuck job before the
         # lease can expire and another process starts the run.
         if self._job.options.kills and not self._is_overdue:
@@ -320,7 +320,11 @@ class Execution:
         self._is_handed_over = True
         self.run._lose("its process is stopping")
         if self._stage is Stage.CALLING and not self._is_overdue:
-            self._set_timer(self._runtime.seconds() + GRACE_SECONDS, self._on_stuck)
+            self._set_timer(self._runtime.seconds() + self._grace, self._on_stuck)
+
+    @property
+    def _grace(self) -> float:
+        return math.inf if self._job.awaits_return else GRACE_SECONDS
 
     def _set_timer(self, time: float, function: Callable[[], None]) -> None:
         self._cancel_timer()

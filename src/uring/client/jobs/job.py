@@ -47,6 +47,8 @@ class Job:
         self.runs: dict[Run, None] = {}
         """The runs that have started, and whose result is not recorded yet."""
         self.stalls = Stalls(context, title, self.runs, on_free)
+        self.awaits_return = False
+        """Whether an interrupted run stays claimed for as long as the function keeps running."""
         self.stuck = 0
         self.is_stopping = False
         self.is_interrupted = False

@@ -36,6 +36,8 @@ class Service:
         self._serving: Task[None] | None = None
         self._waiter: Waiter | None = None
         self._is_stopping = False
+        self._awaits_return = False
+        """Set for a job that is certain to return when it is interrupted; see :class:`Job`."""
         self._failures: dict[str, str] = {}
         self._drain: Drain | None = None
         self._loop: Hashable = None
@@ -122,6 +124,7 @@ class Service:
             self._is_stopping = False
         self._job = job
         job.is_stopping = self._is_stopping
+        job.awaits_return = self._awaits_return
         self._register(waiter, options.shutdown_timeout)
         time_travel.workers[self] = self._runtime.threadsafe()
 

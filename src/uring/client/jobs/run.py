@@ -164,6 +164,10 @@ class Run(FencedKey):
         return self._lease is None or self._lease.seconds_left > 0
 
     @property
+    def _exclusive_until(self) -> float:
+        return min(self._lease.valid_until, self._removed_at) if self._lease else self._removed_at
+
+    @property
     def _is_outdated(self) -> bool:
         return self._lease is not None and self._lease.is_outdated
 

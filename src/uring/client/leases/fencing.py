@@ -5,6 +5,7 @@ A holder's fencing token is the revision at which its key was created.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
@@ -42,6 +43,8 @@ class FencedKey:
     _changed: Condition = field(init=False)
     """Notified when the key is acquired, lost or released."""
     _loss: LockLost | None = field(default=None, init=False)
+    _removed_at: float = field(default=math.inf, init=False)
+    """When this process learned that its key is gone, so that another holder may have started."""
     _loss_waiters: dict[Future[LockLost], None] = field(factory=dict, init=False)
 
     @property
@@ -62,6 +65,14 @@ class FencedKey:
     @property
     def _is_outdated(self) -> bool:
         """Whether the token was issued by a cluster that has since been replaced."""
+        raise NotImplementedError
+
+    @property
+    def _exclusive_until(self) -> float:
+        """The time until which there is surely no other holder.  Any thread can read this.
+
+        Unlike :attr:`is_held`, it does not change when the work is asked to stop, as for a move.
+        """
         raise NotImplementedError
 
     @property
@@ -123,6 +134,7 @@ class FencedKey:
         if done.succeeded:
             return done
         if not all(map(holds, fences, done.results, strict=False)):
+            self._note_removal()
             self._lose("its key is gone")
             raise LockLost(f"{self.title} is no longer held, and nothing was written")
         return TxnResult(False, done.revision, ())
@@ -212,6 +224,9 @@ class FencedKey:
 
     def _check(self) -> None:
         """Check whether the lease ran out while the event loop was blocked, and report it if so."""
+
+    def _note_removal(self) -> None:
+        self._removed_at = min(self._removed_at, self._runtime.seconds())
 
     def _lose(self, reason: str) -> None:
         if self._loss is not None:

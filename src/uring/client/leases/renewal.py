@@ -54,6 +54,7 @@ class HeldLease:
     """Whether the cluster was replaced, so that the tokens taken under this lease mean nothing."""
     _times: MutableSequence[float] = field(factory=lambda: [0.0] * 3, init=False)
     """The deadlines shared with the witness; see :data:`uring.client.witness.program.BY_WORKER`."""
+    _given_up_at: float = field(default=0.0, init=False)
     _users: int = field(default=0, init=False)
     _is_discarded: bool = field(default=False, init=False)
     _kill_times: list[float] = field(factory=list, init=False)
@@ -75,6 +76,13 @@ class HeldLease:
             valid_until = times[BY_WITNESS]
         left = valid_until - self.runtime.seconds()
         return left if left > 0 else 0.0
+
+    @property
+    def valid_until(self) -> float:
+        """When :attr:`seconds_left` reaches 0, or has reached it.  Any thread can read this."""
+        times = self._times
+        by_worker = times[BY_WORKER]
+        return max(by_worker, times[BY_WITNESS]) if by_worker else self._given_up_at
 
     async def begin(self, wanted_id: int = 0) -> None:
         """Revoke any abandoned leases, then create this lease and start renewing it.
@@ -193,6 +201,7 @@ class HeldLease:
 
     def give_up(self) -> None:
         """Stop using and renewing the lease."""
+        self._given_up_at = min(self.valid_until, self.runtime.seconds())
         self._times[BY_WORKER] = 0.0
         renewing, self._renewing = self._renewing, None
         if renewing is not None:

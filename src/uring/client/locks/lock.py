@@ -112,6 +112,10 @@ class Lock(FencedKey):
         return f"the lock {self.name!r}"
 
     @property
+    def _exclusive_until(self) -> float:
+        return min(self._lease.valid_until, self._removed_at) if self._lease else 0.0
+
+    @property
     def _is_outdated(self) -> bool:
         return self._lease is not None and self._lease.is_outdated
 
@@ -351,6 +355,7 @@ class Lock(FencedKey):
     def _lose(self, reason: str) -> None:
         if self._acquired:
             self._acquired = False
+            self._note_removal()
             self._report_loss(reason)
         else:
             self._changed.notify()

@@ -94,6 +94,10 @@ class Partition(FencedKey):
         return self._loss is None and self._is_valid()
 
     @property
+    def _exclusive_until(self) -> float:
+        return min(self._lease.valid_until, self._removed_at)
+
+    @property
     def _is_outdated(self) -> bool:
         return self._lease.is_outdated
 

@@ -316,6 +316,8 @@ class Membership:
         self._report.close()
         for watching in self._following:
             watching.cancel()
+        for part in self.parts.values():
+            part._note_removal()
         self._stop_all(reason)
         self._explain_idleness()
         self._changed.notify()
@@ -371,6 +373,7 @@ class Membership:
         """Handle a change to a partition's ownership key.  ``item`` is None if it was deleted."""
         part = self._successors.get(number) or self.parts.get(number)
         if part is not None and (item is None or item.created != part.token):
+            part._note_removal()
             part.stop(None, "it was assigned to another worker")
         if item is None:
             return

@@ -28,7 +28,7 @@ from uring.core.keyspace.commands import (
 )
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.keyspace.state import Readable
-from uring.core.recipes import assignments, partitions, problems, rate_limits
+from uring.core.recipes import assignments, checkpoints, partitions, problems, rate_limits
 from uring.core.recipes.jobs import timers
 from uring.core.recipes.jobs.divergence import is_counter_key
 from uring.core.recipes.jobs.give_up_calls import calls_keys, timer_of
@@ -46,6 +46,7 @@ ALL = 1.0
 """What a node reports below its disk reserve, where it admits nothing."""
 SMALL_LOCK_BYTES = 1024
 LOCK_BYTES_MAX = 64 * 1024
+SMALL_CHECKPOINT_BYTES = 1024
 
 _PREFIXES = (
     (schedules.LIVE, ALL),
@@ -113,6 +114,8 @@ def _of_put(put: Put, branch: _Branch, state: Readable) -> float:
     if key.startswith(assignments.PREFIX):
         is_error = key.startswith(assignments.AssignmentKeys(key.split("/")[1]).errors)
         return RESULTS if is_error else NONE
+    if key.startswith(checkpoints.PREFIXES) and len(value) <= SMALL_CHECKPOINT_BYTES:
+        return RESULTS if state.get(put.key) is None else ALL  # only new keys can pile up
     for prefix, fraction in _PREFIXES:
         if key.startswith(prefix):
             return fraction

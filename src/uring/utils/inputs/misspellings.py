@@ -24,7 +24,10 @@ _OF_NODES = """
 
 They are listed here because importing the options would slow down the command line's startup.
 """
-_FOR_CHILDREN = "ATTEMPT DUE LOCK_KEY LOCK_TOKEN ONE_MACHINE PARTITIONS RUN_ID TESTING WITNESS"
+_FOR_CHILDREN = """
+    ATTEMPT CHECKPOINT CHECKPOINT_FILE DATA DUE ITEM LOCK_KEY LOCK_TOKEN ONE_MACHINE PARTITION
+    PARTITIONS PARTITION_COUNT RUN_ID TESTING TIMER WITNESS
+"""
 """Variables that test fixtures and commands such as ``uring lock`` set for subprocesses."""
 VARIABLES = frozenset(
     PREFIX + name for name in f"{_OF_CLIENTS} {_OF_NODES} {_FOR_CHILDREN}".split()
@@ -33,6 +36,10 @@ VARIABLES = frozenset(
 
 Nodes and clients often share an environment, so neither warns about the other's variables.
 """
+VERBATIM = frozenset(
+    PREFIX + name for name in ("CHECKPOINT", "DATA", "ITEM", "LOCK_KEY", "PEER_SECRET", "TIMER")
+)
+"""The variables that ``uring`` only passes on to child processes, and so must not alter."""
 _OF_KUBERNETES = re.compile(r"URING_(\w+_)?(SERVICE_(HOST|PORT\w*)|PORT(_\d+_\w+)?)")
 """Variables that Kubernetes sets in every pod if a service's name begins with "uring"."""
 _MISTAKEN_FOR = {"URING_CONFIG": "URING_SETTINGS"} | {

@@ -65,6 +65,13 @@ def reading_end() -> int:
     return _readers[pid].descriptor
 
 
+def writing_ends() -> list[int]:
+    """Return the descriptors to pass to another program that is to count as a descendant."""
+    if sys.platform == "linux":
+        reading_end()  # a forked process has no pipe of its own yet
+    return [each.descriptor for each in _writers if each.is_open()]
+
+
 if sys.platform == "linux":
     reading_end()
     os.register_at_fork(before=reading_end)

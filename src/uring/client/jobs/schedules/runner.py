@@ -337,6 +337,7 @@ class Runner:
         if run._lease is not worker.lease:
             run._lose("its lease expired or was revoked")
         elif worker.revision >= run.token and (item is None or item.created != run.token):
+            run._note_removal()
             run._lose("its key was removed")
 
     async def _record(

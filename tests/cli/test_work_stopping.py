@@ -1,0 +1,164 @@
+"""Work moves only when all of its command's processes are gone, and they never outlive a lease."""
+
+import signal
+from pathlib import Path
+
+from tests.cli.work_support import FORKING, SLEEP, STUBBORN, WorkTestCase
+from tests.platforms.features import needs_procfs, needs_witness
+from tests.selection import slow
+from tests.support.programs import paused
+from tests.support.waiting import WAIT_SECONDS
+
+GUARD = "uring.cli.child_guard"
+NEVER = "1h"
+
+
+@slow
+class ReleaseTests(WorkTestCase):
+    def assertRestartsAlone(self, script):
+        self.items.add("a", 1)
+        self.work("items", script, "--kill-after=1s")
+        self.wait_for("start")
+        self.items.add("a", 2)
+        self.wait_for("start", 2)
+
+    def test_item_restarts_only_after_a_child_that_ignores_sigterm_is_killed(self):
+        self.assertRestartsAlone(FORKING)
+
+    @needs_procfs
+    def test_child_in_its_own_process_group_is_killed_too(self):
+        child = f"trap '' TERM; echo start >> $JOURNAL; {SLEEP}"
+        self.assertRestartsAlone(f'timeout {NEVER} sh -c "{child}"; :')
+
+    def test_processes_that_a_command_leaves_behind_are_stopped_gracefully(self):
+        self.timers.set("a", every=1)
+        child = f"trap 'sleep 0.2; note stopped; exit' TERM; echo; {SLEEP} & wait"
+        self.work("timers", f"( ({child}) & ) | read -r line")
+        self.wait_for("stopped", 2)
+
+    def test_run_that_has_timed_out_is_retried_only_after_its_command_is_gone(self):
+        self.timers.set("a", after=0)
+        options = "--time-limit=1s", "--kill-after=2s", "--retries=9", "--backoff", "0", "0"
+        self.work("timers", FORKING, *options)
+        self.wait_for("start", 2)
+
+    def test_scheduled_run_that_has_timed_out_keeps_the_next_one_waiting(self):
+        script = f"trap 'sleep 3; exit' TERM; note start; {SLEEP} & wait"
+        self.start("cron", "job", "1s", "--time-limit=1s", *self.shell(script))
+        self.wait_for("start", 2)
+
+    def assertHandsOver(self, number, *options):
+        self.timers.set("a", after=0)
+        first = self.work("timers", STUBBORN, "--kill-after=3s", f"--ttl={NEVER}", *options)
+        self.wait_for("start")
+        self.work("timers", STUBBORN)
+        first.send_signal(number)
+        self.wait_for("start", 2)
+        self.assertEqual(first.process.wait(WAIT_SECONDS), 0)
+
+    def test_shutdown_timeout_hands_a_run_over_after_its_command_is_gone(self):
+        self.assertHandsOver(signal.SIGTERM, "--shutdown-timeout=0.1")
+
+    def test_ctrl_c_hands_a_run_over_after_its_command_is_gone(self):
+        # A shell starts a background job, such as this test, with SIGINT ignored.
+        self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, print))
+        self.assertHandsOver(signal.SIGINT)
+
+    def test_graceful_stop_may_take_longer_than_the_ttl(self):
+        self.items.add("a")
+        script = f"trap 'sleep 5; note done; exit' TERM; note start; {SLEEP} & wait"
+        worker = self.work("items", script, "--ttl=4", f"--kill-after={NEVER}")
+        self.wait_for("start")
+        self.assertEqual(worker.stop(), 0)
+        self.assertIn("done", self.notes())
+
+
+@slow
+class KilledWorkerTests(WorkTestCase):
+    def setUp(self):
+        super().setUp()
+        self.items.add("a")
+
+    @needs_witness
+    def test_witness_revokes_the_lease_when_the_guard_has_killed_the_commands(self):
+        first = self.work("items", FORKING, f"--ttl={NEVER}", "--kill-after=4s")
+        self.wait_for("start")
+        self.work("items", FORKING)
+        first.kill()
+        self.wait_for("start", 2)
+
+    def test_command_can_write_a_last_checkpoint_and_its_file_is_removed(self):
+        last = "save last; note stopped; exit"
+        script = f"trap '{last}' TERM; note $URING_CHECKPOINT_FILE; {SLEEP} & wait"
+        worker = self.work("items", script, f"--ttl={NEVER}", f"--kill-after={NEVER}")
+        (path,) = self.wait_until(self.notes)
+        worker.kill()
+        self.wait_for("stopped")
+        self.wait_until(lambda: not Path(path).parent.exists())
+
+    @needs_procfs
+    def test_one_guard_serves_all_commands_and_is_replaced_if_it_is_killed(self):
+        self.items.add("b")
+        worker = self.work("items", f"note start; {SLEEP}")
+        self.wait_for("start", 2)
+        (guard,) = self.processes(GUARD)
+        guard.kill()
+        (new,) = self.wait_until(lambda: [it for it in self.processes(GUARD) if it != guard])
+        self.wait_until(lambda: new.status() == "sleeping" and _ignores_sigterm(new.pid))
+        worker.kill()
+        self.wait_until_no_command_runs()
+
+    def test_guard_keeps_the_deadline_of_a_lease_that_is_nearly_over(self):
+        script = f"trap 'sleep 0.7; note late' TERM; note start; {SLEEP} & wait"
+        worker = self.work("items", script, "--ttl=6")
+        self.wait_for("start")
+        with paused(worker.pid):
+            self.wait_until(lambda: self.items.owner("a") is None)
+            worker.kill()
+        self.wait_until(lambda: not self.processes("sh"))
+        self.assertEqual(self.notes(), ["start"])
+
+
+def _ignores_sigterm(pid):
+    status = Path(f"/proc/{pid}/status").read_text()
+    return int(status.split("SigIgn:")[1].split()[0], 16) >> (signal.SIGTERM - 1) & 1
+
+
+@slow
+class LostLeaseTests(WorkTestCase):
+    """A command that needs five seconds to stop does not get them, for any way to run one."""
+
+    SCRIPT = f"trap 'sleep 5; note late' TERM; note start; {SLEEP} & wait"
+    COMMANDS = (
+        ("lock", "job"),
+        ("elect", "boss", "me"),
+        ("cron", "job", "1s"),
+        ("work", "items", "feeds"),
+        ("work", "partitions", "parts", "--count=1"),
+        ("work", "timers", "feeds"),
+    )
+
+    def start_all(self, ttl):
+        self.items.add("a")
+        self.timers.set("b", after=0)
+        for words in self.COMMANDS:
+            self.start(*words, f"--ttl={ttl}", *self.shell(self.SCRIPT), SHARE=words[0])
+        self.wait_for("start", len(self.COMMANDS))
+        return [each for each in self.processes("sh") if each.cmdline()[0] == "sh"]
+
+    def assertKilledEarly(self, shells):
+        self.wait_until(lambda: not any(each.is_running() for each in shells))
+        self.assertNotIn("late", self.notes())
+
+    def test_commands_are_killed_before_the_lease_can_expire(self):
+        shells = self.start_all(ttl=4)
+        with self.node.unreachable():
+            self.assertKilledEarly(shells)
+
+    def test_commands_are_killed_soon_after_their_key_is_deleted(self):
+        """The lease itself stays valid."""
+        shells = self.start_all(ttl=20)
+        for each in self.client.keys(""):
+            if each.lease:
+                self.client.delete(each.key)
+        self.assertKilledEarly(shells)
