@@ -26,7 +26,7 @@ class ClosingTests(PartitionsTestCase):
         self.assertEqual(self.keys("partitions/jobs/workers/"), [])
 
     def test_by_its_work(self) -> None:
-        """Work can close the client, which does not wait for it.  It is cancelled, as in asyncio."""
+        """Work can close the client, which cancels it, and does not wait for it."""
         closed: list[Partition] = []
 
         async def work(part: Partition) -> None:
