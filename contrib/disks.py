@@ -95,6 +95,9 @@ class Ext4(Folder):
     cuts: bool = field(default=True, init=False)
     fills: bool = field(default=True, init=False)
 
+    discards: bool = field(default=False, kw_only=True)
+    """Whether the image shrinks when files are deleted.  Otherwise it grows to its full size."""
+
     @property
     def image(self) -> Path:
         """The file that holds it."""
@@ -108,7 +111,13 @@ class Ext4(Folder):
         self._mount()
 
     def _mount(self) -> None:
-        run("mount", "-o", "loop", str(self.image), str(self.path))
+        run(
+            "mount",
+            "-o",
+            "loop,discard" if self.discards else "loop",
+            str(self.image),
+            str(self.path),
+        )
 
     def shut_down(self) -> None:
         directory = os.open(self.path, os.O_RDONLY)

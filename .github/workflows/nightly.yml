@@ -34,6 +34,7 @@ jobs:
           - operators
           - outbox
           - partitions
+          - power-cuts
           - protections
           - quota
           - recipes
@@ -76,6 +77,8 @@ jobs:
           - run: buckets
             arguments: --first-seed ${{ github.run_number }}00
           - run: faults
+            root: true
+          - run: power-cuts
             root: true
           - run: protections
             root: true

@@ -34,6 +34,9 @@ RUNS = {
     "operators": Run("operators", "Copy, restore and unmount all stores; needs git's history"),
     "outbox": Run("outbox", "Change timers in database transactions, under faults"),
     "partitions": Run("partitions", "Kill, pause and cut off workers that share partitions"),
+    "power-cuts": Run(
+        "power_cuts", "Cut the power of large nodes during compactions and snapshots; needs root"
+    ),
     "protections": Run(
         "protections", "Check that each disk fault test fails without its protection; needs root"
     ),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import closing
 
-from tests.long.faults.nodes import Cluster
+from tests.long.faults.nodes import STOP_SECONDS, Cluster
 from tests.support.waiting import TimedOut
 from uring.core.keyspace.state_machine import StateMachine
 from uring.raft_node.store.directory import open_directory
@@ -13,7 +13,7 @@ from uring.raft_node.store.failures import DirectoryError, StoreFailed
 ATTEMPTS = 5
 
 
-async def compare_digests(cluster: Cluster) -> None:
+async def compare_digests(cluster: Cluster, stop_seconds: float = STOP_SECONDS) -> None:
     """Stop the nodes, and compare their directories.  Raises TimedOut.
 
     If they have not stopped at the same index, they are started and stopped again.
@@ -23,7 +23,7 @@ async def compare_digests(cluster: Cluster) -> None:
         leader = cluster.leader()
         # The leader stops last, because a new leader would append an entry.
         for slot in sorted(cluster.inhabited(), key=lambda slot: slot is leader):
-            await cluster.stop(slot)
+            await cluster.stop(slot, stop_seconds)
         indexes, digests = set(), {}
         for slot in cluster.inhabited():
             try:

@@ -27,6 +27,7 @@ POLL = 0.1
 """Seconds between two looks at every node's /status."""
 PATIENCE = 60.0
 """Seconds within which a cluster without faults must do whatever it is asked."""
+STOP_SECONDS = 8.0
 
 
 class Server(UringServer):
@@ -86,7 +87,7 @@ class Cluster:
     reactor: Any
     directory: Path
     network: Network
-    disk: type[Folder]
+    disk: Callable[[Path], Folder]
     options: tuple[str, ...]
     history: History
     slots: dict[int, Slot] = field(factory=dict)
@@ -173,11 +174,11 @@ class Cluster:
         slot.frozen = False
         self.history.span(slot.number, "life", "down")
 
-    async def stop(self, slot: Slot) -> None:
-        """SIGTERM; a node that does not end within five seconds, or not with 0, is at fault."""
+    async def stop(self, slot: Slot, seconds: float = STOP_SECONDS) -> None:
+        """SIGTERM; a node that does not end within ``seconds``, or not with 0, is at fault."""
         if slot.server is None or not slot.server.running:
             return
-        code = await slot.server.stop(8.0)
+        code = await slot.server.stop(seconds)
         self.history.span(slot.number, "life", "down")
         if code != 0 and not slot.excused:
             self.history.violated(f"node {slot.node_id} was asked to stop and ended with {code}")
