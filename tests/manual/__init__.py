@@ -5,7 +5,7 @@ with a node of their own.  Each block is of one of these kinds; any other one fa
 
 - ``python`` whose first line is ``# NAME.py`` or ``# NAME.tac`` is appended to this file, which
   must then be run.
-- ``yaml`` whose first line is ``# NAME.yml`` is saved as this file.
+- ``yaml`` whose first line is ``# NAME.yml`` is saved as this file, and so is ``sh``.
 - ``pycon`` is a doctest.  The blocks of a page share their variables.
 - ``bash`` has a command in each line, which must succeed.  A function can have indented lines.
 - ``console`` has commands after ``$``, each followed by lines that the terminal must then show.

@@ -53,8 +53,8 @@ class Block:
 
     @property
     def file(self) -> str | None:
-        found = re.match(r"# (\S+\.(?:py|tac|yml))\n", self.text)
-        return found[1] if found and self.language in ("python", "yaml") else None
+        found = re.match(r"# (\S+\.(?:py|tac|yml|sh))\n", self.text)
+        return found[1] if found and self.language in ("python", "yaml", "sh") else None
 
     @property
     def commands(self) -> list[Command]:

@@ -67,7 +67,7 @@ class Reader:
         if block.test:
             if not any(block.text == each for each in vars(import_module(block.test)).values()):
                 raise WrongPage(f"{block.test} does not have this block:\n{block.text}")
-        elif block.file and block.language == "yaml":
+        elif block.file and block.language != "python":
             (self.folder / block.file).write_text(self.with_ports(block.text), "utf-8")
         elif block.file:
             self._save(block)

@@ -1,1 +1,1 @@
-"""Workers in JavaScript and Python, and callers of the recipes' REST routes.  Needs Node.js 26."""
+"""Python, JavaScript and command workers, and callers of the recipes' routes.  Needs Node.js 26."""

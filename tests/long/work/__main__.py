@@ -1,9 +1,9 @@
-"""Runs workers of the protocol Work (examples/javascript) beside Python's.  Needs Node.js 26.
+"""Runs workers of Work (examples/javascript) and "uring work" beside Python's.  Needs Node.js 26.
 
-faults   both share partitions and changing items, and are killed, paused, drained and stopped
+faults   all share partitions and changing items, and are killed, paused, drained and stopped
 etcd     the same through processes with --engine, and the recipes' REST routes there; needs etcd
 older    the same with two nodes of the latest release; needs git's history
-moves    compares the time of their graceful moves
+moves    compares the time of graceful moves in JavaScript and Python
 scale    one node serves 200 workers with 16,384 partitions
 unread   a worker does not read while 50,000 items change
 recipes  compares rate limits, timers and the speed of calls over REST and in Python

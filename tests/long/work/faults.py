@@ -1,4 +1,4 @@
-"""Workers in both languages share partitions and changing items, under several faults at once.
+"""Python, JavaScript and command workers share partitions and items, under several faults at once.
 
 An owner whose token is lower than its predecessor's shows as an overlap.
 """
@@ -15,13 +15,22 @@ from tests.long.partitions.worker import Options
 from tests.long.work import recipes
 from tests.long.work.journals import SetJournals
 from tests.long.work.rest import Rest
+from tests.long.work.worker import checkpoint_prefix
 from tests.support.etcd import HOST, running_etcd
 from tests.support.older_release import older_source
 from tests.support.programs import Program, is_alive, paused, python
 from tests.support.waiting import TimedOut, until
+from uring.client import Client
 
 SETS = "jobs", "assignments:bots"
-WORKERS, PARTITIONS, TTL = 6, 16, 2.0
+KINDS = {
+    "py": ("asyncio", SETS),
+    "js": ("javascript", SETS),
+    "cp": ("command", SETS[:1]),
+    "ci": ("command", SETS[1:]),
+}
+"""Each kind of worker and its sets, by the first letters of its name."""
+WORKERS, PARTITIONS, TTL = 8, 16, 2.0
 OPTIONS = Options(
     [],
     "",
@@ -53,8 +62,10 @@ class Run:
         for item in ITEMS:
             await self._add(item)
         for place in range(WORKERS):
-            await self._start("js" if place % 2 else "py")
+            await self._start([*KINDS][place % len(KINDS)])
         await self._until_served()
+        stored = {name: [] for name in SETS}
+        watching = Deferred.fromCoroutine(self._watch_checkpoints(stored))
         began = now()
         lanes = [self._disturb_worker] * LANES + [lambda: self._disturb_node(node_faults)]
 
@@ -69,6 +80,9 @@ class Run:
             await self._until_served()
         except TimedOut as error:
             self._wrong.append(f"{error}: {await self.rest.ok('GET', '/partitions')}")
+        if watching.called:
+            self._wrong.append(f"the watch of the checkpoints has ended: {watching.result}")
+        watching.addErrback(lambda failure: None).cancel()
         figures = [
             f"{self._faults.total()} faults in {ended - began:.0f} s (seed {self._seed}): "
             f"{dict(sorted(self._faults.items()))}",
@@ -76,11 +90,26 @@ class Run:
         ]
         for each, changing in zip(self._journals, ((), CHANGING), strict=True):
             found = [*each.violations(), *each.lost_checkpoints(changing)]
+            found += each.late_checkpoints(stored[each.name])
             outcomes = each.outcomes()
-            found += [f"no checkpoint: {it}" for it in ("js saved", "py saved") if not outcomes[it]]
+            savers = [it for it, (_, sets) in KINDS.items() if each.name in sets]
+            found += [f"no checkpoint: {it}" for it in savers if not outcomes[f"{it} saved"]]
             self._wrong += [f"{each.name}: {it}" for it in found]
             figures.append(f"checkpoints of {each.name}: {dict(sorted(outcomes.items()))}")
         return figures, self._wrong
+
+    async def _watch_checkpoints(self, stored):
+        sets = {checkpoint_prefix(name, PARTITIONS): name for name in SETS}
+        async with Client(*self._addresses) as client, client.watch(prefix="checkpoints/") as watch:
+            async for change in watch:
+                prefix, number = change.key.rsplit("/", 1)
+                stored[sets[f"{prefix}/"]].append((int(number), int(change.value), change.revision))
+
+    def _note_absence(self, name, began, is_pause):
+        for each in self._journals:
+            each.absences[f"{name}-0"].append((began - self._ttl / 2, now() + self._ttl))
+            if is_pause:
+                each.pauses[f"{name}-0"].append((began, now() + self._ttl / 4))
 
     async def _until_served(self):
         """Wait until there is work on all partitions and items, and on no removed item."""
@@ -114,14 +143,15 @@ class Run:
     async def _start(self, language):
         """Each process has a new name, so that the keeper puts none on probation."""
         name = f"{language}{next(self._numbers)}"
-        kind = "javascript" if language == "js" else "asyncio"
+        kind, own_sets = KINDS[language]
         endpoints = self._random.sample(self._addresses, len(self._addresses))
-        await self._workers.start(name, kind=kind, endpoints=endpoints, ttl=self._ttl)
+        options = {"kind": kind, "argument": " ".join(own_sets), "ttl": self._ttl}
+        await self._workers.start(name, endpoints=endpoints, **options)
 
         async def has_joined():
             sets = await self.rest.ok("GET", "/partitions")
             names = [it["name"] for each in sets for it in each["workers"]]
-            return names.count(f"{name}-0") == len(SETS)
+            return names.count(f"{name}-0") == len(own_sets)
 
         await until(has_joined, f"{name} joins", interval=0.2)
         self._undisturbed.append(name)
@@ -140,18 +170,21 @@ class Run:
         if not is_alive(workers.pids[name]):
             self._wrong.append(f"{name} has exited by itself")
             kind = "kill"
+        began = now()
         match kind:
             case "kill":
                 workers.kill(name)
+                self._note_absence(name, began, is_pause=False)
             case "stop":
                 await workers.stop(name)
             case "short pause" | "long pause":
                 shares = (0.1, 0.6) if kind == "short pause" else (1.1, 1.8)
                 with paused(workers.pids[name]):
                     await workers.sleep(self._ttl * random.uniform(*shares))
+                self._note_absence(name, began, is_pause=True)
             case "drain":
                 for action in ("drain", "undrain"):
-                    for each in SETS:
+                    for each in KINDS[name[:2]][1]:
                         path = f"/partitions/{each}/{action}"
                         await self.rest.insist("POST", path, worker=f"{name}-0")
                     await workers.sleep(random.uniform(0, 1))

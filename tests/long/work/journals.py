@@ -4,18 +4,42 @@ from collections import Counter, defaultdict
 
 from tests.long.assignments.items import ItemJournals
 
+COMMANDS = "ci", "cp"
+"""The first letters of the names of ``uring work``, for items and for partitions."""
+
 
 class SetJournals(ItemJournals):
     def __init__(self, directory, name):
+        self.absences = defaultdict(list)
+        """When each worker was paused or dead, and until when it may still suffer from that."""
+        self.pauses = defaultdict(list)
+        """When each worker was paused, and so could not stop its commands."""
         self.name, self._folder = name, directory / name
         self._folder.mkdir()
         super().__init__(self._folder)
 
     def _notes(self):
+        """A command cannot tell what became of its checkpoint, so decide what should have."""
         for path in self._folder.glob("*.checkpoints"):
             for line in path.read_text().splitlines():
                 number, token, event, value = line.split()
+                if event == "wrote":
+                    is_absent = _covers(self.absences[path.stem], int(value) / 1000)
+                    event = "expired" if is_absent else "saved"
                 yield path.stem, int(number), int(token), event, int(value)
+
+    def changes(self, since=0.0):
+        """Leave out a takeover from a paused worker, whose commands stop when it resumes."""
+        for number, before, after in super().changes(since):
+            pauses = self.pauses[before.worker] if before.worker.startswith(COMMANDS) else ()
+            if not _covers(pauses, after.begin, before.end):
+                yield number, before, after
+
+    def late_checkpoints(self, stored):
+        """``stored`` has (number, token, revision).  Tokens are revisions too."""
+        for number, token, revision in stored:
+            if newer := [each for each in self.tenures[number] if token < each < revision]:
+                yield f"{number}: the checkpoint {token} was stored under the token {newer[0]}"
 
     def outcomes(self):
         """Count the last checkpoints by the worker's language and their outcome."""
@@ -26,7 +50,7 @@ class SetJournals(ItemJournals):
         """A checkpoint is its holder's token.  ``changing`` items may have theirs refused."""
         saved, notes = defaultdict(list), list(self._notes())
         for worker, number, token, event, _ in notes:
-            if event == "saved":
+            if event == "saved" and not (worker.startswith(COMMANDS) and number in changing):
                 saved[number].append(token)
             elif event == "refused" and number not in changing:
                 yield f"{number}: the last checkpoint of {worker} (token {token}) was refused"
@@ -34,3 +58,7 @@ class SetJournals(ItemJournals):
             last = max((each for each in saved[number] if each < token), default=0)
             if event == "read" and value < last:
                 yield f"{number}: {worker} (token {token}) read {value} after {last} was saved"
+
+
+def _covers(periods, *moments):
+    return any(all(begin <= each <= end for each in moments) for begin, end in periods)

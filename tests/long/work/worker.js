@@ -34,9 +34,11 @@ function workOn(set, worker) {
   const journal = openSync(`${options.directory}/${set}/${worker}.journal`, "a");
   const notes = openSync(`${options.directory}/${set}/${worker}.checkpoints`, "a");
   const hasCheckpoints = options.members === 1;
+  const items = set.split(":")[1];
+  const folder = items ? `items/${items}` : `partitions/${set}/${options.count}`;
   return async (task) => {
     const number = Number(task.name ?? task.partition);
-    const key = `checkpoints/${set}/${number}`;
+    const key = `checkpoints/${folder}/${number}`;
     const found = hasCheckpoints ? await task.get(key) : null;
     const begin = now();
     const note = (end) => writeSync(journal, tenure(number, task.token, begin, end));

@@ -1,13 +1,14 @@
 """One worker process, which the launcher forks.  worker.js does the same in JavaScript.
 
 ``argument`` lists its partition sets, each of which has a folder for journals.  A process with
-several members saves no checkpoints.
+several members saves no checkpoints.  The kind "command" becomes ``uring work``, for one set.
 """
 
 import asyncio
 import json
 import logging
 import os
+import sys
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -15,7 +16,7 @@ from pathlib import Path
 from attrs import asdict
 
 from tests.long.partitions.journal import JournalWriter, now
-from tests.support.programs import find
+from tests.support.programs import find, python
 from uring.client import LockLost
 from uring.client.asyncio import Client
 from uring.errors import UringError
@@ -24,6 +25,13 @@ SAMPLE_SECONDS = 0.1
 """A killed worker notes no end, so each holder keeps noting that it is working."""
 CLEANUP_SECONDS = 0.03
 """The time from a stop to the last checkpoint, for which the next holder must wait."""
+KILL_AFTER_SECONDS = 0.4
+
+
+def checkpoint_prefix(set_name, count):
+    """All kinds of worker use the keys of ``uring work``."""
+    kind, _, name = set_name.rpartition(":")
+    return f"checkpoints/items/{name}/" if kind else f"checkpoints/partitions/{name}/{count}/"
 
 
 class Work:
@@ -51,7 +59,7 @@ class Work:
         await self._serve(part, part.number, part)
 
     async def _serve(self, held, number, part):
-        key = f"checkpoints/{self._name}/{number}"
+        key = f"{checkpoint_prefix(self._name, self._options.count)}{number}"
         found = await self._client.get(key)
         begin = now()
         if not held.is_held:
@@ -91,7 +99,21 @@ async def _work(options):
         await asyncio.gather(*(Work(client, options, it).run() for it in options.argument.split()))
 
 
+def _exec_uring_work(options):
+    kind, _, name = options.argument.rpartition(":")
+    worker = f"{options.name}-0"
+    path = Path(options.directory, options.argument, worker)
+    words = ["-e", ",".join(options.endpoints), "work", "items" if kind else "partitions", name]
+    words += [f"--count={options.count}", f"--ttl={options.ttl}", f"--worker={worker}", "--grace=0"]
+    words += [f"--kill-after={KILL_AFTER_SECONDS}", "--"]
+    words += python("-I", "-S", Path(__file__).with_name("command.py"), path)
+    os.dup2(os.open(f"{path}.log", os.O_CREAT | os.O_WRONLY), 2)
+    os.execv(sys.executable, python("-m", "uring", *words))
+
+
 def main(options):
+    if options.kind == "command":
+        _exec_uring_work(options)
     if options.kind == "javascript":
         node = find("node")
         os.execv(node, [node, Path(__file__).with_suffix(".js"), json.dumps(asdict(options))])
