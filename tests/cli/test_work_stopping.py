@@ -11,6 +11,12 @@ from tests.support.waiting import WAIT_SECONDS
 
 GUARD = "uring.cli.child_guard"
 NEVER = "1h"
+DIES_AFTER_START = """
+import os, subprocess
+from uring.cli import command_under_lock, main
+command_under_lock.Popen = lambda *a, **k: (subprocess.Popen(*a, **k), os.kill(os.getpid(), 9))
+main.main()
+"""
 
 
 @slow
@@ -107,6 +113,13 @@ class KilledWorkerTests(WorkTestCase):
         self.wait_until(lambda: new.status() == "sleeping" and _ignores_sigterm(new.pid))
         worker.kill()
         self.wait_until_no_command_runs()
+
+    @needs_procfs
+    def test_guard_finds_a_command_whose_pid_it_was_not_told(self):
+        self.command[1:3] = ["-c", DIES_AFTER_START]
+        worker = self.work("items", STUBBORN)
+        self.assertEqual(worker.process.wait(WAIT_SECONDS), -signal.SIGKILL)
+        self.wait_until(lambda: not self.processes())
 
     def test_guard_keeps_the_deadline_of_a_lease_that_is_nearly_over(self):
         script = f"trap 'sleep 0.7; note late' TERM; note start; {SLEEP} & wait"

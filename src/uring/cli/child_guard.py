@@ -11,24 +11,29 @@ its descendants.
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import signal
 import sys
 import tempfile
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from math import inf
 from pathlib import Path
 from struct import Struct
 from subprocess import DEVNULL, Popen
-from threading import Lock
+from threading import Lock, get_native_id
 from typing import Self
 
 from uring.cli.processes import ProcessTree, Sessions
 from uring.utils.runtime import descendants
 
 _RECORD = Struct("qd")
-"""A PID, and the last moment for its SIGKILL, or 0 if its processes are gone."""
+"""A PID, and the last moment for its SIGKILL, or 0 if its processes are gone.
+
+A negative number stands for a command that is being started, and whose PID is not known yet.
+"""
 
 
 class Guard:
@@ -43,7 +48,8 @@ class Guard:
     def __init__(self, grace: float, has_sessions: bool = False) -> None:
         self.folder_prefix = f"uring-{os.urandom(8).hex()}-"
         """The guard also deletes the temporary folders that have this prefix."""
-        self._arguments = [str(grace), str(int(has_sessions)), self.folder_prefix]
+        self._grace = grace
+        self._has_sessions = has_sessions
         self._deadlines: dict[int, float] = {}
         self._lock = Lock()
 
@@ -51,6 +57,8 @@ class Guard:
         """Raises OSError if the guard cannot be started."""
         # The reading end stays open here, for a guard that replaces a killed one.
         self._reader, self._writer = os.pipe()
+        self._marker, unused = os.pipe()
+        os.close(unused)
         self._process = self._start()
         return self
 
@@ -61,11 +69,14 @@ class Guard:
             writer, self._writer = self._writer, -1
         os.close(writer)
         os.close(self._reader)
+        os.close(self._marker)
         self._process.wait()
 
     def _start(self) -> Popen[bytes]:
+        marker = [self._marker, os.fstat(self._marker).st_ino, os.getsid(0)]
+        arguments = [self._grace, self.folder_prefix, marker if self._has_sessions else None]
         return Popen(
-            [sys.executable, "-P", "-m", __name__, *self._arguments],
+            [sys.executable, "-P", "-m", __name__, json.dumps(arguments)],
             stdin=self._reader,
             stdout=DEVNULL,
             pass_fds=descendants.writing_ends(),
@@ -85,6 +96,21 @@ class Guard:
         """Register a process.  A forked child can call this method too."""
         self._write(pid, inf)
 
+    @contextmanager
+    def starting(self, kill_by: float) -> Iterator[int]:
+        """Guard a session that the block starts and registers.  This needs Linux's /proc.
+
+        Yields a descriptor that the command must inherit.  The guard finds the command by it, if
+        this process dies inside the block.  A child could register itself instead, but that needs
+        a fork, which takes several times as long as all the rest of a short job.
+        """
+        placeholder = -get_native_id()
+        self.set_deadline(placeholder, kill_by)
+        try:
+            yield self._marker
+        finally:
+            self.forget(placeholder)
+
     def set_deadline(self, pid: int, kill_by: float) -> None:
         with suppress(OSError):  # the next call tries again
             self.revive()
@@ -103,12 +129,12 @@ class Guard:
             os.write(self._writer, _RECORD.pack(pid, kill_by))
 
 
-def main(grace: float, has_sessions: bool, folder_prefix: str) -> None:
+def main(grace: float, folder_prefix: str, marker: list[int] | None) -> None:
     # A service manager sends these signals to all of a service's processes.  Ignore them, because
     # the guard must outlive its parent.
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
-    processes = Sessions() if has_sessions else ProcessTree()
+    processes = Sessions() if marker else ProcessTree()
     deadlines: dict[int, float] = {}
     while record := sys.stdin.buffer.read(_RECORD.size):
         pid, kill_by = _RECORD.unpack(record)
@@ -116,9 +142,11 @@ def main(grace: float, has_sessions: bool, folder_prefix: str) -> None:
             processes.forget(pid)
             deadlines.pop(pid, None)
             continue
-        if pid not in deadlines:
+        if pid > 0 and pid not in deadlines:
             processes.add(pid)
         deadlines[pid] = kill_by
+    if isinstance(processes, Sessions) and marker and min(deadlines, default=0) < 0:
+        processes.add_holders(*marker)
     kill_by = min(deadlines.values(), default=inf)
     processes.terminate(grace, lambda: kill_by)
     if kill_by < inf:  # otherwise there is no lease, whose next holder would have to wait
@@ -129,4 +157,4 @@ def main(grace: float, has_sessions: bool, folder_prefix: str) -> None:
 
 
 if __name__ == "__main__":
-    main(float(sys.argv[1]), bool(int(sys.argv[2])), sys.argv[3])
+    main(*json.loads(sys.argv[1]))

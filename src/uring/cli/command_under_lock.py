@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from uring.cli.child_guard import Guard
 from uring.cli.exit_codes import NOT_EXECUTABLE, Stop, code_of_process
-from uring.cli.processes import Processes, ProcessTree, Sessions
+from uring.cli.processes import PROCESS_TABLE, Processes, ProcessTree, Sessions
 from uring.client.internal import exclusive_until
 from uring.client.witness.program import MARGIN, is_from_terminal
 from uring.client.wrappers import core_of
@@ -82,17 +82,17 @@ class BackgroundCommands:
         pass_fds: Sequence[int] = (),
     ) -> int:
         """Like :func:`run_command`, but also stop the processes that the command leaves behind."""
-        child = start_guarded(
-            self._command,
-            _environment(holder, variables),
-            self.guard,
-            stdin=DEVNULL,
-            stdout=output[0],
-            stderr=output[1],
-            pass_fds=pass_fds,
-            close_fds=True,
-            start_new_session=True,
-        )
+        environment = _environment(holder, variables)
+        options: dict[str, Any] = {"stdin": DEVNULL, "stdout": output[0], "stderr": output[1]}
+        options |= {"close_fds": True, "start_new_session": True}
+        if PROCESS_TABLE.is_readable:
+            kill_by = _kill_time(holder, self._ttl)
+            with self.guard.starting(kill_by) as marker:
+                child = _start(self._command, environment, pass_fds=[marker, *pass_fds], **options)
+                self.guard.set_deadline(child.pid, kill_by)
+        else:
+            options["pass_fds"] = pass_fds
+            child = start_guarded(self._command, environment, self.guard, **options)
         held = core_of(holder)
         return _supervise(
             child, Sessions(), self.guard, held, self._ttl, self._kill_after, SimpleQueue()
@@ -128,12 +128,24 @@ def start_guarded(
     child_pid = memoryview(mmap(-1, 8)).cast("q")  # if exec fails, Popen does not tell it
     # The command may need inherited descriptors, such as those from a shell's <(...).
     options.setdefault("close_fds", False)
+    guard.revive()
     try:
-        guard.revive()
-        return Popen(command, env=environment, preexec_fn=prepare, **options)
-    except OSError as error:
+        return _start(command, environment, preexec_fn=prepare, **options)
+    except Stop:
         guard.forget(child_pid[0])  # another process may get that PID
+        raise
+
+
+def _start(command: Sequence[str], environment: Mapping[Any, Any], **options: Any) -> Popen[bytes]:
+    try:
+        return Popen(command, env=environment, **options)
+    except OSError as error:
         raise Stop(NOT_EXECUTABLE, f"{command[0]}: {error.strerror}") from None
+
+
+def _kill_time(holder: Holder | FencedKey, ttl: float) -> float:
+    """Return the last moment for SIGKILL, which leaves half of the lease's margin unused."""
+    return exclusive_until(holder) + ttl * MARGIN / 2
 
 
 def _supervise(
@@ -148,9 +160,8 @@ def _supervise(
     """Wait for ``child``, or stop it when ``held`` is lost.  Return once its processes are gone."""
 
     def kill_by() -> float:
-        """Return the last moment for SIGKILL.  The guard needs it too, in case we are killed."""
-        deadline = exclusive_until(held) + ttl * MARGIN / 2
-        guard.set_deadline(child.pid, deadline)
+        deadline = _kill_time(held, ttl)
+        guard.set_deadline(child.pid, deadline)  # in case this process is killed
         return deadline
 
     def wait_for_exit() -> None:

@@ -155,8 +155,16 @@ class Sessions(Processes):
     def forget(self, pid: int) -> None:
         self._leaders.discard(pid)
 
+    def add_holders(self, descriptor: int, inode: int, other_than: int) -> None:
+        """Add each session that has the pipe ``inode`` open, except the session ``other_than``."""
+        for session, pids in PROCESS_TABLE.by_session().items():
+            for pid in pids if session != other_than else ():
+                with suppress(OSError):
+                    if os.readlink(f"/proc/{pid}/fd/{descriptor}") == f"pipe:[{inode}]":
+                        self.add(session)
+
     def is_running(self) -> bool:
-        if not _PROCESS_TABLE.is_readable:
+        if not PROCESS_TABLE.is_readable:
             return any(_signal_group(each, 0) for each in self._leaders)
         if not self._is_member(self._survivor):
             self._survivor = next(iter(self._members()), 0)
@@ -176,7 +184,7 @@ class Sessions(Processes):
             _signal_group(group, signal.SIGCONT)  # a stopped process would not handle SIGTERM
 
     def _members(self) -> list[int]:
-        found = _PROCESS_TABLE.by_session()
+        found = PROCESS_TABLE.by_session()
         listed = (pid for each in self._leaders for pid in found.get(each, ()))
         return list(filter(self._is_member, listed))
 
@@ -229,4 +237,4 @@ class _ProcessTable:
         return sessions
 
 
-_PROCESS_TABLE = _ProcessTable()
+PROCESS_TABLE = _ProcessTable()
