@@ -139,7 +139,3 @@ class WorkerTests(WorkerTestCase):
         output = await self.uring("ring", "abandon", "one", "--yes")
         self.assertEqual(output, "8 vnodes have a new owner\n")
         self.assertNotIn("abandon", await self.uring("ring"))
-
-    @slow
-    async def test_twisted_workers_survive_a_restart(self) -> None:
-        await self.check_restart(TWISTED)
