@@ -1,6 +1,7 @@
 """The checkpoints of ``uring work``."""
 
 import os
+from pathlib import Path
 from types import SimpleNamespace
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -43,13 +44,13 @@ class CheckpointTests(WorkTestCase):
         self.assertEqual(self.notes()[:2], ["from", "from last"])
 
     def test_worker_that_was_paused_beyond_its_lease_stores_nothing(self):
-        script = f"trap 'save old; exit' TERM; note start; {SLEEP} & wait"
-        old = self.work("items", script, "--ttl=4")
-        self.wait_for("start")
+        old = self.work("items", f"note start $URING_CHECKPOINT_FILE; {SLEEP}", "--ttl=4")
+        path = self.wait_until(self.notes)[0].split()[1]
         with paused(old.pid):
             self.wait_until(lambda: self.items.owner("a") is None)
             self.client.put(KEY, "new")
-        self.wait_for("start", 2)
+            Path(path).write_text("old\n")
+        self.wait_until(lambda: len(self.notes()) > 1)
         self.assertEqual(self.client.get(KEY), "new")
 
     def test_bad_line_is_reported_and_the_item_is_still_released(self):

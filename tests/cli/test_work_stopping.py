@@ -2,12 +2,15 @@
 
 import signal
 from pathlib import Path
+from subprocess import PIPE, Popen
 
 from tests.cli.work_support import FORKING, SLEEP, STUBBORN, WorkTestCase
 from tests.platforms.features import needs_procfs, needs_witness
 from tests.selection import slow
-from tests.support.programs import paused
+from tests.support.programs import is_alive, paused
 from tests.support.waiting import WAIT_SECONDS
+from uring.cli.child_guard import Guard
+from uring.client.witness.program import seconds
 
 GUARD = "uring.cli.child_guard"
 NEVER = "1h"
@@ -121,15 +124,16 @@ class KilledWorkerTests(WorkTestCase):
         self.assertEqual(worker.process.wait(WAIT_SECONDS), -signal.SIGKILL)
         self.wait_until(lambda: not self.processes())
 
-    def test_guard_keeps_the_deadline_of_a_lease_that_is_nearly_over(self):
-        script = f"trap 'sleep 0.7; note late' TERM; note start; {SLEEP} & wait"
-        worker = self.work("items", script, "--ttl=6")
-        self.wait_for("start")
-        with paused(worker.pid):
-            self.wait_until(lambda: self.items.owner("a") is None)
-            worker.kill()
-        self.wait_until(lambda: not self.processes("sh"))
-        self.assertEqual(self.notes(), ["start"])
+    def test_guard_shortens_the_grace_period_if_the_lease_is_nearly_over(self):
+        script = f"trap 'sleep 3; echo late' TERM; echo; {SLEEP} & wait"
+        with self.assertRaises(RuntimeError), Guard(WAIT_SECONDS, has_sessions=True) as guard:
+            child = self.enterContext(
+                Popen(["sh", "-c", script], stdout=PIPE, start_new_session=True)
+            )
+            child.stdout.readline()
+            guard.set_deadline(child.pid, seconds() + 1)
+            raise RuntimeError("closes the guard's pipe, like a crash")
+        self.assertEqual(child.stdout.read(), b"")
 
 
 def _ignores_sigterm(pid):
@@ -154,18 +158,25 @@ class LostLeaseTests(WorkTestCase):
     def start_all(self, ttl):
         self.items.add("a")
         self.timers.set("b", after=0)
-        for words in self.COMMANDS:
+        self.workers = [
             self.start(*words, f"--ttl={ttl}", *self.shell(self.SCRIPT), SHARE=words[0])
+            for words in self.COMMANDS
+        ]
         self.wait_for("start", len(self.COMMANDS))
         return [each for each in self.processes("sh") if each.cmdline()[0] == "sh"]
 
     def assertKilledEarly(self, shells):
-        self.wait_until(lambda: not any(each.is_running() for each in shells))
+        self.wait_until(lambda: not any(is_alive(each.pid) for each in shells))
         self.assertNotIn("late", self.notes())
 
     def test_commands_are_killed_before_the_lease_can_expire(self):
         shells = self.start_all(ttl=4)
         with self.node.unreachable():
+            self.assertKilledEarly(shells)
+
+    def test_guard_kills_the_commands_of_a_paused_process(self):
+        shells = self.start_all(ttl=4)
+        with paused(*(each.pid for each in self.workers)):
             self.assertKilledEarly(shells)
 
     def test_commands_are_killed_soon_after_their_key_is_deleted(self):

@@ -5,6 +5,9 @@ running after that.  A separate guard process therefore reads the commands' PIDs
 ``uring`` dies, the pipe closes, and the guard terminates those processes.  The witness counts the
 guard as a descendant of ``uring``, so it revokes the lease only after that.
 
+The guard also knows when each command's lease can expire, and kills it before then.  ``uring``
+itself may be too late for that, if it is paused, or is stopping hundreds of commands at a time.
+
 Linux's parent-death signal (PR_SET_PDEATHSIG) could do this only for the command itself, not for
 its descendants.
 """
@@ -13,6 +16,7 @@ from __future__ import annotations
 
 import json
 import os
+import select
 import shutil
 import signal
 import sys
@@ -26,7 +30,8 @@ from subprocess import DEVNULL, Popen
 from threading import Lock, get_native_id
 from typing import Self
 
-from uring.cli.processes import ProcessTree, Sessions
+from uring.cli.processes import Processes, ProcessTree, Sessions
+from uring.client.witness.program import seconds
 from uring.utils.runtime import descendants
 
 _RECORD = Struct("qd")
@@ -34,6 +39,9 @@ _RECORD = Struct("qd")
 
 A negative number stands for a command that is being started, and whose PID is not known yet.
 """
+_RECORDS_PER_READ = 4096
+_WAIT_SECONDS_MAX = 1.0
+"""The timeout of select() does not count the time in which the machine is suspended."""
 
 
 class Guard:
@@ -129,6 +137,16 @@ class Guard:
             os.write(self._writer, _RECORD.pack(pid, kill_by))
 
 
+def _note(processes: Processes, deadlines: dict[int, float], pid: int, kill_by: float) -> None:
+    if not kill_by:
+        processes.forget(pid)
+        deadlines.pop(pid, None)
+        return
+    if pid > 0 and pid not in deadlines:
+        processes.add(pid)
+    deadlines[pid] = kill_by
+
+
 def main(grace: float, folder_prefix: str, marker: list[int] | None) -> None:
     # A service manager sends these signals to all of a service's processes.  Ignore them, because
     # the guard must outlive its parent.
@@ -136,15 +154,20 @@ def main(grace: float, folder_prefix: str, marker: list[int] | None) -> None:
         signal.signal(number, signal.SIG_IGN)
     processes = Sessions() if marker else ProcessTree()
     deadlines: dict[int, float] = {}
-    while record := sys.stdin.buffer.read(_RECORD.size):
-        pid, kill_by = _RECORD.unpack(record)
-        if not kill_by:
-            processes.forget(pid)
-            deadlines.pop(pid, None)
-            continue
-        if pid > 0 and pid not in deadlines:
-            processes.add(pid)
-        deadlines[pid] = kill_by
+    killed: set[int] = set()
+    while True:
+        pending = {pid: it for pid, it in deadlines.items() if pid > 0 and pid not in killed}
+        wait = min(pending.values(), default=inf) - seconds()
+        # Read everything first, because it may extend a deadline.
+        if select.select([0], [], [], min(max(0, wait), _WAIT_SECONDS_MAX))[0]:
+            if not (records := os.read(0, _RECORD.size * _RECORDS_PER_READ)):
+                break
+            for pid, kill_by in _RECORD.iter_unpack(records):
+                _note(processes, deadlines, pid, kill_by)
+            killed &= deadlines.keys()
+        elif overdue := [pid for pid, it in pending.items() if it <= seconds()]:
+            processes.of(overdue).send(signal.SIGKILL)
+            killed.update(overdue)
     if isinstance(processes, Sessions) and marker and min(deadlines, default=0) < 0:
         processes.add_holders(*marker)
     kill_by = min(deadlines.values(), default=inf)

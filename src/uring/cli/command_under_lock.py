@@ -161,7 +161,7 @@ def _supervise(
 
     def kill_by() -> float:
         deadline = _kill_time(held, ttl)
-        guard.set_deadline(child.pid, deadline)  # in case this process is killed
+        guard.set_deadline(child.pid, deadline)  # in case this process is killed, or is late
         return deadline
 
     def wait_for_exit() -> None:

@@ -8,15 +8,16 @@ import signal
 import time
 from abc import ABC, abstractmethod
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from math import inf
-from threading import Lock
+from threading import Lock, active_count
 
 from uring.client.witness.program import open_pidfd, seconds, signal_pidfd
 
 POLL_SECONDS_MIN = 0.002
 POLL_SECONDS_MAX = 0.1
+POLL_SECONDS_PER_THREAD = 0.0002
 
 
 class Processes(ABC):
@@ -32,27 +33,32 @@ class Processes(ABC):
     def is_running(self) -> bool: ...
 
     @abstractmethod
-    def _send(self, number: int) -> None: ...
+    def send(self, number: int) -> None: ...
+
+    @abstractmethod
+    def of(self, pids: Iterable[int]) -> Processes:
+        """Return the processes of the commands ``pids``."""
 
     def terminate(self, grace: float, kill_by: Callable[[], float] = lambda: inf) -> None:
         """Send SIGTERM, and SIGKILL after ``grace`` seconds, but no later than ``kill_by()``."""
         began = seconds()
-        self._send(signal.SIGTERM)
+        self.send(signal.SIGTERM)
         while (left := min(began + grace, kill_by()) - seconds()) > 0 and self.is_running():
             time.sleep(min(left, _pause(began)))
-        self._send(signal.SIGKILL)
+        self.send(signal.SIGKILL)
 
     def kill(self, until: float = inf) -> None:
         """Keep sending SIGKILL until all processes have exited, or until the time ``until``."""
         began = seconds()
         while self.is_running() and seconds() < until:
-            self._send(signal.SIGKILL)
+            self.send(signal.SIGKILL)
             time.sleep(_pause(began))
 
 
 def _pause(began: float) -> float:
-    """Return a pause that grows, because hundreds of commands can be stopping at a time."""
-    return min(POLL_SECONDS_MAX, POLL_SECONDS_MIN + (seconds() - began) / 8)
+    """Return a pause that grows with time, and with the threads that may be polling too."""
+    pause = POLL_SECONDS_MIN + (seconds() - began) / 8 + active_count() * POLL_SECONDS_PER_THREAD
+    return min(POLL_SECONDS_MAX, pause)
 
 
 class ProcessTree(Processes):
@@ -79,7 +85,7 @@ class ProcessTree(Processes):
         except OSError:
             self._pidfds[pid] = None
 
-    def _send(self, number: int) -> None:
+    def send(self, number: int) -> None:
         found = list(filter(self._is_running, self._pidfds))
         for pid in found:
             # Suspend the process, so that it cannot fork while its children are being listed.
@@ -99,6 +105,9 @@ class ProcessTree(Processes):
     def forget(self, pid: int) -> None:
         if (pidfd := self._pidfds.pop(pid, None)) is not None:
             os.close(pidfd)
+
+    def of(self, pids: Iterable[int]) -> Processes:
+        return self  # there is only one command
 
     def close(self) -> None:
         for pid in list(self._pidfds):
@@ -155,6 +164,12 @@ class Sessions(Processes):
     def forget(self, pid: int) -> None:
         self._leaders.discard(pid)
 
+    def of(self, pids: Iterable[int]) -> Processes:
+        sessions = Sessions()
+        for pid in pids:
+            sessions.add(pid)
+        return sessions
+
     def add_holders(self, descriptor: int, inode: int, other_than: int) -> None:
         """Add each session that has the pipe ``inode`` open, except the session ``other_than``."""
         for session, pids in PROCESS_TABLE.by_session().items():
@@ -170,7 +185,7 @@ class Sessions(Processes):
             self._survivor = next(iter(self._members()), 0)
         return bool(self._survivor)
 
-    def _send(self, number: int) -> None:
+    def send(self, number: int) -> None:
         # These groups come first, because the search for others takes time.
         for leader in self._leaders:
             _signal_group(leader, number)

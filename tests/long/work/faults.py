@@ -105,11 +105,9 @@ class Run:
                 prefix, number = change.key.rsplit("/", 1)
                 stored[sets[f"{prefix}/"]].append((int(number), int(change.value), change.revision))
 
-    def _note_absence(self, name, began, is_pause):
+    def _note_absence(self, name, began):
         for each in self._journals:
             each.absences[f"{name}-0"].append((began - self._ttl / 2, now() + self._ttl))
-            if is_pause:
-                each.pauses[f"{name}-0"].append((began, now() + self._ttl / 4))
 
     async def _until_served(self):
         """Wait until there is work on all partitions and items, and on no removed item."""
@@ -174,14 +172,14 @@ class Run:
         match kind:
             case "kill":
                 workers.kill(name)
-                self._note_absence(name, began, is_pause=False)
+                self._note_absence(name, began)
             case "stop":
                 await workers.stop(name)
             case "short pause" | "long pause":
                 shares = (0.1, 0.6) if kind == "short pause" else (1.1, 1.8)
                 with paused(workers.pids[name]):
                     await workers.sleep(self._ttl * random.uniform(*shares))
-                self._note_absence(name, began, is_pause=True)
+                self._note_absence(name, began)
             case "drain":
                 for action in ("drain", "undrain"):
                     for each in KINDS[name[:2]][1]:

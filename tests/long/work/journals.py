@@ -12,8 +12,6 @@ class SetJournals(ItemJournals):
     def __init__(self, directory, name):
         self.absences = defaultdict(list)
         """When each worker was paused or dead, and until when it may still suffer from that."""
-        self.pauses = defaultdict(list)
-        """When each worker was paused, and so could not stop its commands."""
         self.name, self._folder = name, directory / name
         self._folder.mkdir()
         super().__init__(self._folder)
@@ -24,16 +22,10 @@ class SetJournals(ItemJournals):
             for line in path.read_text().splitlines():
                 number, token, event, value = line.split()
                 if event == "wrote":
-                    is_absent = _covers(self.absences[path.stem], int(value) / 1000)
+                    moment, absences = int(value) / 1000, self.absences[path.stem]
+                    is_absent = any(begin <= moment <= end for begin, end in absences)
                     event = "expired" if is_absent else "saved"
                 yield path.stem, int(number), int(token), event, int(value)
-
-    def changes(self, since=0.0):
-        """Leave out a takeover from a paused worker, whose commands stop when it resumes."""
-        for number, before, after in super().changes(since):
-            pauses = self.pauses[before.worker] if before.worker.startswith(COMMANDS) else ()
-            if not _covers(pauses, after.begin, before.end):
-                yield number, before, after
 
     def late_checkpoints(self, stored):
         """``stored`` has (number, token, revision).  Tokens are revisions too."""
@@ -58,7 +50,3 @@ class SetJournals(ItemJournals):
             last = max((each for each in saved[number] if each < token), default=0)
             if event == "read" and value < last:
                 yield f"{number}: {worker} (token {token}) read {value} after {last} was saved"
-
-
-def _covers(periods, *moments):
-    return any(all(begin <= each <= end for each in moments) for begin, end in periods)
