@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from types import SimpleNamespace
 from typing import Any
 
 from msgspec.structs import force_setattr
@@ -78,6 +79,42 @@ class TransferTestCase(SynchronousTestCase):
             read = self.newcomer.query(get(f"k{number:02}"), stale=True)
             self.assertEqual(values(read), ["v" * 100])
         self.assertEqual(self.leader.node.raft.conf_state.voters, (1, 2))
+
+
+@slow
+class ProgressTests(TransferTestCase):
+    def progress(self):
+        return self.leader.node.engine.cluster()[1].get("snapshot")
+
+    def step(self):
+        self.leader.clock.advance(0.1)
+        self.exchange()
+        return self.progress()
+
+    def test_the_progress_rises_to_the_snapshots_size_and_the_time_left_falls(self):
+        seen = []
+        while not self.progress():
+            self.pass_time(0.1)
+        self.assertIsNone(self.progress()["seconds_left"])
+        while progress := self.step():
+            seen.append(progress)
+        sent = [each["sent_bytes"] for each in seen]
+        self.assertEqual(sent, sorted(sent))
+        self.assertGreater(sent[-1], 60 * 100)
+        for each in seen:
+            self.assertLess(abs(each["total_bytes"] - sent[-1]), sent[-1] / 2)
+        times = [each["seconds_left"] for each in seen if each["seconds_left"] is not None]
+        self.assertGreater(times[0], times[-1])
+        self.pass_time(5)
+        self.complete()
+        self.assertIsNone(self.progress())
+
+    def test_the_estimate_reads_no_record(self):
+        while not self.progress():
+            self.pass_time(0.1)
+        database = self.leader.directory.state.database
+        self.patch(database, "db", SimpleNamespace(approximate_size=database.db.approximate_size))
+        self.assertGreater(self.progress()["total_bytes"], 60 * 100)
 
 
 class TransferTests(TransferTestCase):

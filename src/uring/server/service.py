@@ -30,6 +30,7 @@ from uring.raft_node.members.bootstrap import Bootstrap, found_cluster
 from uring.raft_node.members.cluster_version import VERSION
 from uring.raft_node.members.succession import marked
 from uring.raft_node.monitoring.disk_probe import DiskProbe
+from uring.raft_node.monitoring.store_facts import StoreFacts
 from uring.raft_node.node import Node
 from uring.raft_node.peers.address import client_endpoint, client_url
 from uring.raft_node.peers.hello import NEWEST, OLDEST, Hello, HelloRefused
@@ -237,6 +238,7 @@ class NodeService(ApiService):
 
     def _create_node(self, mesh: Mesh, threads: dict[str, DiskThread]) -> Node:
         directory = self._directory
+        self._store_facts = StoreFacts(directory.state.database)
         context = Context(
             settings=node_settings(self.settings, self._address, directory.path),
             clock=self.reactor,
@@ -304,6 +306,7 @@ class NodeService(ApiService):
             "tokens_bypassed": needs_token and not self.security.authenticates_peers,
             "uptime": uptime,
             "wall_time": time.time(),
+            **self._store_facts.get(uptime),
         }
 
     def _create_backups(self, path: Path, node: Node, thread: DiskThread) -> PeriodicBackups:

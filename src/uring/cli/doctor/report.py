@@ -14,6 +14,7 @@ from uring.cli.manual import reading_hint
 from uring.cli.output import fields, one_line, show_json, show_table
 from uring.cli.settings import Settings
 from uring.core.diagnosis.backups import missing_backup_notices
+from uring.core.diagnosis.capacity import daily_backup_notices
 from uring.core.diagnosis.cluster_view import NEVER, Cluster, ClusterView, MemberView, plain
 from uring.core.diagnosis.diagnose import clocks
 from uring.core.diagnosis.findings import Finding
@@ -39,7 +40,12 @@ def show_diagnosis(settings: Settings, view: ClusterView, findings: list[Finding
         return evolve(finding, next=[_with_options(settings, each) for each in finding.next])
 
     findings = list(map(runnable, findings))
-    found = [*unreached_notices(view), *missing_backup_notices(view), *work_notices(view.results)]
+    found = [
+        *unreached_notices(view),
+        *missing_backup_notices(view),
+        *daily_backup_notices(view),
+        *work_notices(view.results),
+    ]
     notices = list(map(runnable, found))
     if not settings.json:
         _show_text(view, findings, notices)

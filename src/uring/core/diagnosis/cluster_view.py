@@ -225,6 +225,12 @@ class MemberView:
         return self.reports[0].entry if self.reports else {}
 
     @property
+    def snapshot(self) -> Mapping[str, Any] | None:
+        """The progress of the snapshot that the member is receiving, which only others know."""
+        entries = (self.latest, *(each.entry for each in self.reports))
+        return next((each["snapshot"] for each in entries if "snapshot" in each), None)
+
+    @property
     def location(self) -> tuple[str, str]:
         """The host (or container) and data directory that the member last ran with, if known."""
         return str(self.latest.get("host", "")), str(self.latest.get("data_dir", ""))

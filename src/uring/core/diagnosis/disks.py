@@ -87,7 +87,9 @@ def _quota_faults(member: MemberView) -> list[str]:
 def _check_disk(member: MemberView) -> Finding | None:
     if not _is_full(member):
         return None
-    finding = disk_full(member.name, *_space(member), str(member.latest.get("data_dir") or "DIR"))
+    finding = disk_full(
+        member.name, *disk_space(member), str(member.latest.get("data_dir") or "DIR")
+    )
     if not _is_below_reserve(member):
         return finding
     work = "it rejects new data, locks and jobs until 10 % more than the reserve is free"
@@ -147,7 +149,7 @@ def _slowness(member: MemberView) -> list[str]:
     return evidence
 
 
-def _space(member: MemberView) -> tuple[int, int, int]:
+def disk_space(member: MemberView) -> tuple[int, int, int]:
     """Return the free, total and reserved bytes of a member's disk; negative if unknown."""
     entry = member.latest
     free = int(entry.get("disk_free", -1))
@@ -156,7 +158,7 @@ def _space(member: MemberView) -> tuple[int, int, int]:
 
 
 def _is_full(member: MemberView) -> bool:
-    return _is_below_reserve(member) or is_nearly_full(*_space(member))
+    return _is_below_reserve(member) or is_nearly_full(*disk_space(member))
 
 
 def _is_below_reserve(member: MemberView) -> bool:

@@ -4,6 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from uring.core.diagnosis.capacity import (
+    check_backup_room,
+    check_memory,
+    check_snapshot_room,
+    snapshot_text,
+)
 from uring.core.diagnosis.cluster_view import (
     NEVER,
     Cluster,
@@ -91,6 +97,9 @@ def check_member(
         yield _behind(view, cluster, member) or _isolated(cluster, member)
         yield check_writes(member)
         yield check_speed(cluster, member)
+        yield check_memory(member)
+        yield check_snapshot_room(cluster, member)
+        yield check_backup_room(member)
         if member.latest.get("data_exposed"):
             host, data_dir = member.location
             yield data_exposed(member.name, data_dir, host)
@@ -147,6 +156,9 @@ def _behind(view: ClusterView, cluster: Cluster, member: MemberView) -> Finding 
         return None
     evidence = [_positions(cluster, member)]
     advice = curl(cluster.contact, member.address, "readyz?verbose")
+    if member.snapshot:
+        evidence.append(f"it is receiving a snapshot: {snapshot_text(member.snapshot)}")
+        advice = f"{cluster.command} members  # shows the progress"
     if _is_isolated(cluster, member):
         evidence += ["it is running, but the others cannot reach it", *_peer_problems(member)]
         advice = check_connection(cluster, member)

@@ -39,6 +39,17 @@ class OtherCopy(Struct, frozen=True):
     """How their names begin, and those of the node's own backups."""
 
 
+class BackupRoom(Struct, frozen=True):
+    """How many backups a node's --backup-dir can hold, and how many the node is to keep."""
+
+    fits: int
+    bytes_each: int
+    newest: int
+    daily: int
+    writers: int
+    """The number of members that share the folder's free space."""
+
+
 class BackupStatus(Struct, frozen=True):
     """The status of a node's periodic backups, as shown in /status and in health reports."""
 
@@ -56,6 +67,7 @@ class BackupStatus(Struct, frozen=True):
     """Why the node cannot use its list of the backups that it has written, or None."""
     directory: str | None = None
     """The path of --backup-dir, once the node has read it."""
+    room: BackupRoom | None = None
 
 
 NOTHING = (0, 0.0, 0.0)

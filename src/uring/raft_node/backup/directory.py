@@ -74,6 +74,10 @@ class Archive:
         own = self.cluster[:8], self.node
         return sorted(kept for cluster, node, kept in self._scan() if (cluster, node) == own)
 
+    def writers(self) -> set[int]:
+        """Return the IDs of this cluster's nodes that have backups here."""
+        return {node for cluster, node, _ in self._scan() if cluster == self.cluster[:8]}
+
     def by_writer(self) -> tuple[list[Kept], list[Kept]]:
         """Split :meth:`kept` into this node's backups and those of a copy of its disk."""
         kept = self.kept()
@@ -162,13 +166,16 @@ class Archive:
         daily = last_of_days[-DAYS_KEPT:]
         return [each.name for each in backups[:-NEWEST_KEPT] if each not in daily]
 
-    def delete_oldest_daily(self) -> str | None:
-        """Return the name of the deleted backup, or None if only the newest ones are left."""
-        daily = self.by_writer()[0][:-NEWEST_KEPT] if self.keep is None else []
-        if not daily:
+    def delete_oldest_spare(self) -> str | None:
+        """Delete a daily backup, or one that a lowered ``keep`` has expired, and return its name.
+
+        Return None if only the newest ones are left.
+        """
+        spare = self.by_writer()[0][: -(self.keep or NEWEST_KEPT)]
+        if not spare:
             return None
-        (self.path / daily[0].name).unlink(missing_ok=True)
-        return daily[0].name
+        (self.path / spare[0].name).unlink(missing_ok=True)
+        return spare[0].name
 
     def _claim_name(self, manifest: Manifest) -> str:
         """Choose an unused name, and note it.

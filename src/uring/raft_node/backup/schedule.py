@@ -19,17 +19,19 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import LoopingCall
 from twisted.python.failure import Failure
 
-from uring.core.engine.metrics import BackupStatus, OtherCluster, OtherCopy
+from uring.core.engine.metrics import BackupRoom, BackupStatus, OtherCluster, OtherCopy
 from uring.errors import UringError
 from uring.raft_node.backup.backup_disk import check_disk
 from uring.raft_node.backup.backup_file import Manifest
 from uring.raft_node.backup.directory import Archive, ArchiveError, is_lack_of_room
 from uring.raft_node.backup.names import Kept
 from uring.raft_node.backup.replacement import has_replaced
+from uring.raft_node.backup.room import measure_room
 from uring.raft_node.backup.streaming import PATIENCE_SECONDS, Backup
 from uring.raft_node.context import Context
 from uring.raft_node.interfaces import Thread
 from uring.raft_node.members import succession
+from uring.raft_node.monitoring.snapshot_progress import snapshot_bytes
 from uring.utils.backoff import backoff_delay
 
 CHECK_SECONDS = 1.0
@@ -78,6 +80,7 @@ class PeriodicBackups:
     _note_problem: str | None = field(default=None, init=False)
     _disk_problem: str | None = field(default=None, init=False)
     _directory: str | None = field(default=None, init=False)
+    _room: BackupRoom | None = field(default=None, init=False)
     _timer: LoopingCall = field(init=False)
     _attempt: Deferred[None] | None = field(default=None, init=False)
     _jobs: int = field(default=0, init=False)
@@ -117,6 +120,7 @@ class PeriodicBackups:
             other_copy=self._copy,
             note_problem=self._note_problem,
             directory=self._directory,
+            room=self._room,
         )
 
     def _overdue(self) -> str | None:
@@ -199,9 +203,6 @@ class PeriodicBackups:
         self._report_copy(archive, of_copies)
         self._note_others(others)
         await self._check_disk(archive, kept[-1] if kept else None)
-        has_strangers = of_copies or not all(each.replaced for each in self._others)
-        is_expected = not (has_strangers or self._disk_problem)
-        self._rescan_at = math.inf if is_expected else self.context.clock.seconds() + RESCAN_SECONDS
         if self.last is None:
             # Ignore backups that are dated in the future, since the clock must have been wrong.
             self.last = max((each for each in kept if each.taken <= self._wall()), default=None)
@@ -213,13 +214,19 @@ class PeriodicBackups:
     async def _check_disk(self, archive: Archive, latest: Kept | None) -> None:
         data_dir = self.context.directory.path
         check = partial(check_disk, data_dir, archive.path, latest.name if latest else None)
-        problem = await self._in_thread(check)
+        estimate = snapshot_bytes(self.context.directory.state.database)
+        measure = partial(measure_room, archive, set(self.context.members), estimate)
+        problem, self._room = await self._in_thread(lambda: (check(), measure()))
         problem = problem and _printable(problem)
         if problem != self._disk_problem:
             self.last = None  # it is on the other disk
             if problem:
                 self.context.log.error("{problem}", problem=problem)
         self._disk_problem = problem
+        has_strangers = self._copy or not all(each.replaced for each in self._others)
+        lacks_room = self._room and self._room.fits <= self._room.newest
+        is_expected = not (has_strangers or problem or lacks_room)
+        self._rescan_at = math.inf if is_expected else self.context.clock.seconds() + RESCAN_SECONDS
 
     def _report_note(self, archive: Archive) -> None:
         problem = archive.note.problem if archive.note else None
@@ -272,10 +279,10 @@ class PeriodicBackups:
             except (ArchiveError, OSError) as error:
                 if not is_lack_of_room(error):
                     raise
-                if (name := await self._in_thread(archive.delete_oldest_daily)) is None:
+                if (name := await self._in_thread(archive.delete_oldest_spare)) is None:
                     raise
                 self.context.log.warn(
-                    "--backup-dir is full, so the daily backup {name} was deleted", name=name
+                    "--backup-dir is full, so the oldest backup {name} was deleted", name=name
                 )
 
     async def _back_up(self, archive: Archive) -> None:

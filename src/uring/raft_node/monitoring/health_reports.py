@@ -13,10 +13,12 @@ from uring.core.watch import Hub
 from uring.raft_node.context import Context
 from uring.raft_node.maintenance.disk_space import DiskSpace
 from uring.raft_node.members.rollback_detection import AppliedByPeers
+from uring.raft_node.monitoring.snapshot_progress import SnapshotProgress
 from uring.raft_node.monitoring.timeline import Seen, Timeline
 from uring.raft_node.peers.messages import Report
 from uring.raft_node.requests.availability import ServingStatus
 from uring.raft_node.requests.command_batches import CommandBatches
+from uring.raft_node.snapshot_transfer import SnapshotTransfers
 
 EVERY_SECONDS = 1.0
 BODY_BYTES_MAX = 1 << 16
@@ -80,6 +82,17 @@ class Health(Struct, frozen=True):
     """With the fault "space", the fraction of the headroom above the quota that is in use."""
     tokens_bypassed: bool = False
     """Whether clients need a token, although the node accepts other nodes without any proof."""
+    snapshot_bytes: int = -1
+    """The estimated size of a snapshot of this node's store."""
+    snapshots: dict[int, SnapshotProgress] = {}
+    """The snapshots that this node is sending, by their receiver's ID."""
+    store_reads: int = 0
+    """The number of keys that the node has read from LevelDB in the last minute."""
+    store_read_mean_ms: float = 0.0
+    page_cache_bytes: int = -1
+    """The memory that is available for caching the store's files."""
+    memory_limit: int = 0
+    """The limit of the cgroup that restricts the page cache, in bytes, or 0."""
 
 
 _ENCODER = msgspec.msgpack.Encoder()
@@ -102,6 +115,7 @@ class HealthReports:
     timeline: Timeline
     space: DiskSpace
     hub: Hub
+    transfers: SnapshotTransfers
     _received: dict[int, _Received] = field(factory=dict, init=False)
     _sent: float = field(default=float("-inf"), init=False)
     _faults: set[str] = field(factory=set, init=False)
@@ -210,6 +224,7 @@ class HealthReports:
             backup=measures.backup,
             quota=node.settings.quota,
             data_bytes=self.space.data_bytes,
+            snapshots=self.transfers.progress(now),
             headroom_used=self.space.low.get(node.id, 0.0),
             **node.facts(),  # type: ignore[arg-type]
         )
@@ -229,6 +244,8 @@ class HealthReports:
         connected = {*context.mesh.connected(), context.id}
         reports = self._reports(now)
         progress = raft.status().progress
+        sender = reports.get(raft.leader_id)
+        snapshots = sender.health.snapshots if sender else {}
         shown = []
         for node_id in sorted({*members, context.id}):
             member = members.get(node_id)
@@ -242,9 +259,12 @@ class HealthReports:
             }
             if node_id in progress and progress[node_id].match:
                 line["match_index"] = progress[node_id].match
+            if node_id in snapshots:
+                line["snapshot"] = msgspec.to_builtins(snapshots[node_id])
             last = reports.get(node_id)
             if last is not None:
                 line.update(msgspec.to_builtins(last.health), age=round(now - last.at, 3))
+                del line["snapshots"]  # each is shown with its receiver
                 if last.round_trip is not None:
                     line["round_trip_ms"] = round(last.round_trip * 1000, 3)
             shown.append(line)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from itertools import chain, islice, pairwise
-from time import monotonic, thread_time
+from time import monotonic, perf_counter, thread_time
 from typing import Any, NamedTuple
 
 from attrs import define, field
@@ -97,6 +97,9 @@ class Database:
     from ``gate``, so that long reads do not block the reactor."""
     gaps: Gaps = field(factory=Gaps, init=False)
     """The known ranges of deleted keys, which iterators skip (see ``tombstones.py``)."""
+    reads: int = field(default=0, init=False)
+    """The number of keys that :meth:`read_one` and :meth:`read_all` have read."""
+    read_seconds: float = field(default=0.0, init=False)
     _thread: ThreadPoolExecutor = field(factory=lambda: ThreadPoolExecutor(1), init=False)
     _next_seek: float = field(default=0.0, init=False)
     _releases: list[weakref.finalize[Any, object]] = field(factory=list, init=False)
@@ -184,6 +187,14 @@ class Database:
         with self.gate, self.health:
             return read(self.db, key)
 
+    def read_one(self, key: bytes) -> bytes | None:
+        """Like :meth:`get`, but the caller must hold the ``gate`` lock."""
+        began = perf_counter()
+        value = read(self.db, key)
+        self.reads += 1
+        self.read_seconds += perf_counter() - began
+        return value
+
     def read_all(self, keys: list[bytes], for_update: bool) -> list[bytes | None]:
         """Return the values of the sorted ``keys``.  The caller must hold the ``gate`` lock.
 
@@ -195,7 +206,11 @@ class Database:
         skip deleted keys.
         """
         parts = batched(keys, PART_KEYS)
-        return _limited(chain.from_iterable(self._read_part(each, for_update) for each in parts))
+        began = perf_counter()
+        values = _limited(chain.from_iterable(self._read_part(each, for_update) for each in parts))
+        self.reads += len(values)
+        self.read_seconds += perf_counter() - began
+        return values
 
     def _read_part(self, keys: list[bytes], for_update: bool) -> Iterable[bytes | None]:
         if for_update and len(keys) >= SEEK_KEYS and monotonic() >= self._next_seek:

@@ -141,7 +141,7 @@ class StateStore:
                     value = each.writes[key]
                     break
             else:
-                value = read(self.database.db, DATA + key)
+                value = self.database.read_one(DATA + key)
             self.cache.add(key, value)
         return value
 

@@ -1,7 +1,7 @@
 // The table of cluster members, and the write rate and latency.
 
 import { bytes, duration, figure, moment, roleText, whole } from "./formats.js";
-import { $, element, icon, shape, update, write } from "./page.js";
+import { $, element, having, icon, shape, update, write } from "./page.js";
 
 const HEARD_SECONDS = 3;
 const POINTS = 120;
@@ -19,6 +19,13 @@ function roleOf(node, state) {
   if (state === "away" && node.age !== undefined) made.append(` for ${duration(node.age)}`);
   made.title = [...(node.faults ?? []), node.term === undefined ? "" : `term ${node.term}, applied ${node.applied_index}`].filter(Boolean).join("\n");
   return made;
+}
+
+function snapshotOf({ sent_bytes: sent, total_bytes: total, seconds_left: left }) {
+  const percent = Math.min(99, Math.floor(100 * sent / Math.max(1, total))); // the total is an estimate
+  const bar = having(element("progress"), { value: percent, max: 100, "aria-label": "Snapshot received" });
+  const time = left === null ? "" : `, ${duration(Math.ceil(left))} left`;
+  return element("div", "snapshot muted", bar, `Snapshot: ${percent} % of about ${bytes(total)}${time}`);
 }
 
 function cell(label, value, title) {
@@ -47,7 +54,7 @@ function row(node, versions) {
   const name = element("td", null, element("strong", null, `node ${node.id}`), " ", link);
   if (versions > 1 && node.version) name.append(" ", element("span", "muted", node.version));
   const ms = (value, digits) => value === undefined ? undefined : `${value.toFixed(digits)} ms`;
-  const role = element("td", null, roleOf(node, state));
+  const role = element("td", null, roleOf(node, state), node.snapshot && snapshotOf(node.snapshot));
   if (state === "away") node = { disk_free: node.disk_free }; // its other values are stale
   return element("tr", state === "away" ? "old" : null,
     name, role,
