@@ -14,7 +14,8 @@ REPLACE_PROGRESS = """(progress) => {
     const response = await send(path, options);
     if (path !== "/cluster") return response;
     const nodes = await response.json();
-    return Response.json(nodes.map((node) => node.snapshot ? { ...node, snapshot: progress } : node));
+    for (const node of nodes) node.snapshot &&= progress;
+    return Response.json(nodes);
   };
 }"""
 

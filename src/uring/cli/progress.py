@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from typing import Any
 
 import click
 
@@ -51,6 +52,11 @@ def warn(text: str) -> None:
     """Print a warning to stderr, overwriting the progress line if there is one."""
     start = _ERASE_LINE if sys.stderr.isatty() else ""
     click.echo(f"{start}uring: warning: {printable(text)}", err=True)
+
+
+def warn_if_counting(sets: Iterable[Mapping[str, Any]]) -> None:
+    if names := [each["name"] for each in sets if each.get("counting")]:
+        warn(f"the numbers of {', '.join(names)} are too low; run this again to count further")
 
 
 @contextmanager

@@ -7,7 +7,6 @@ from typing import Any
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.keyspace.commands import Txn
-from uring.core.keyspace.ranges import prefix_range
 from uring.core.keyspace.records import KeyValue
 from uring.core.recipes import partitions
 from uring.core.recipes.assignments import AssignmentKeys, Failure, ItemRecord, placement
@@ -16,7 +15,7 @@ from uring.core.recipes.transactions import Transaction
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
 from uring.request_handlers.kv import Comparison, Fence, Repeatable, comparison_failed
-from uring.request_handlers.named_sets import read_keys
+from uring.request_handlers.named_sets import count_prefix, read_keys
 from uring.request_handlers.partitions import read_view_for_key
 from uring.request_handlers.recipe_transactions import as_command
 
@@ -107,8 +106,14 @@ def counted_prefixes(name: str) -> tuple[str, str, str]:
 
 
 async def count_items(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
-    counts = (prefix_range(each, count_only=True) for each in counted_prefixes(name))
+    counts = map(count_prefix, counted_prefixes(name))
     items, errors, workers = await read(engine, *counts, stale=is_stale)
     if not items.count:
         raise NotFound(f"the set {name!r} has no items")
-    return {"name": name, "items": items.count, "failing": errors.count, "workers": workers.count}
+    return {
+        "name": name,
+        "items": items.count,
+        "failing": errors.count,
+        "workers": workers.count,
+        "counting": items.more or errors.more,
+    }

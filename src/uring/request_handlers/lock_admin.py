@@ -67,6 +67,8 @@ A search may need several queries, because the etcd engine returns only a few le
 SEARCH_KEYS = 10_000
 SEARCH_BYTES = 4 << 20
 """If a prefix has more keys or bytes than this, its locks are found by their leases instead."""
+LEASED_KEYS = 10_000
+"""A page of the search by leases ends once their keys are this many."""
 QUEUES_PER_READ = 100
 """The number of lock queues to read per request.  The reads must fit in one transaction."""
 PAGE_KEYS = 1000
@@ -146,12 +148,18 @@ async def find_names(engine: Engine, after: int, stale: bool) -> tuple[set[bytes
     """
     names = set[bytes]()
     left = LEASES_SHOWN
+    keys_read = 0
     for _ in range(SEARCH_QUERIES):
         (found,) = await read(engine, GetLeases(after, left), stale=stale)
         for holder in found.items:
             keys = await _keys_of(engine, holder, stale)
+            # Reading the queue of "customer" for the sake of customer/7 would read all customers.
+            data = {item.key for item in holder.items if _is_coincidence(item)}
             locks = (key for key in keys if purpose_of(key, holder.lease.id) == "lock")
-            names.update(key.rpartition(b"/")[0] for key in locks)
+            names.update(key.rpartition(b"/")[0] for key in locks if key not in data)
+            keys_read += len(keys)
+            if keys_read >= LEASED_KEYS:
+                return names, holder.lease.id
         after = found.last
         left -= len(found.items)
         if not (after and left):

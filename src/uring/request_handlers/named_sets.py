@@ -16,10 +16,24 @@ from uring.core.keyspace.ranges import prefix_range
 from uring.core.keyspace.records import CLIENT, KeyValue
 
 NAMES_PER_READ = 1000
+NAMES_MAX = 50_000
+"""A search for sets ends after this many entries, because an application may keep its own keys
+under the same prefix."""
+COUNT_STEP = 1_000_000
+"""The most keys that one count visits.  A larger range takes several requests to count in full."""
 
 
 def key_range(start: str, end: str, **options: Any) -> Range:
     return Range(CLIENT + start.encode(), CLIENT + end.encode(), **options)
+
+
+def count_range(start: str, end: str) -> Range:
+    """Return a count of bounded cost.  If its result has ``more``, it is a lower bound."""
+    return key_range(start, end, count_only=True, limit=COUNT_STEP)
+
+
+def count_prefix(prefix: str) -> Range:
+    return prefix_range(prefix, count_only=True, limit=COUNT_STEP)
 
 
 async def read_keys(engine: Engine, keys: Iterable[str], is_stale: bool) -> list[KeyValue | None]:
@@ -28,18 +42,19 @@ async def read_keys(engine: Engine, keys: Iterable[str], is_stale: bool) -> list
     return [each.items[0] if each.items else None for each in results]
 
 
-async def set_names(engine: Engine, prefix: str, is_stale: bool) -> list[str]:
-    """Return the names of the sets whose keys have the form ``<prefix><name>/...``."""
+async def set_names(engine: Engine, prefix: str, is_stale: bool) -> tuple[list[str], bool]:
+    """Return the names in keys of the form ``<prefix><name>/...``, and whether those are all."""
     query = prefix_range(prefix, limit=NAMES_PER_READ, keys_only=True, delimiter=b"/")
     query = replace(query, prefix=len(query.key))
     names = []
-    while True:
+    for _ in range(NAMES_MAX // NAMES_PER_READ):
         (found,) = await read(engine, query, stale=is_stale)
         for folder in found.folders:
             # Applications may store unrelated keys under the same prefix.
             with suppress(UnicodeError):
                 names.append(folder[query.prefix : -1].decode())
         if not found.more:
-            return names
+            return names, True
         ends = [*map(after, found.folders[-1:]), *(it.name + b"\0" for it in found.items[-1:])]
         query = replace(query, key=max(ends))
+    return names, False

@@ -13,6 +13,7 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.output import one_line, show, show_json, show_list, show_table
 from uring.cli.parameter_types import JSON_DATA, KEY_PREFIX
+from uring.cli.progress import warn_if_counting
 from uring.cli.settings import Settings
 from uring.cli.with_client import group_with_default, with_client
 from uring.client import AssignmentInfo
@@ -62,6 +63,7 @@ def list_(
         counts = ("items", "failing", "workers")
         rows = [(each["name"], *(each[count] for count in counts)) for each in sets]
         show_list(settings, sets, rows, "set", *counts)
+        warn_if_counting(sets)
         return
     found = client.assignments(set_name).list(prefix, failing=failing)
     items = _with_owners(client, set_name, found)

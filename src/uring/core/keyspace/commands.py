@@ -73,6 +73,8 @@ class Range(_Entry, frozen=True, tag="R"):
     keys_only: bool = False
     """If True, the values may be omitted.  etcd 3.7 then omits the leases, too."""
     count_only: bool = False
+    """If True, only count the keys.  With ``limit`` and without ``count_all``, a node's read may
+    stop once it has visited that many, and set ``more``.  The same query then continues there."""
     count_all: bool = False
     """If True, the result's ``count`` includes the keys beyond ``limit``.  This is slower."""
     create: tuple[int, int] = (0, 0)

@@ -8,7 +8,10 @@ Cursors also help with metrics, which regularly count large ranges in which few 
 
 from __future__ import annotations
 
+import sys
+from collections import deque
 from contextlib import AbstractContextManager, nullcontext
+from itertools import islice
 
 from attrs import define, field, frozen
 from msgspec.structs import replace
@@ -48,7 +51,7 @@ def is_count(query: Range) -> bool:
 
 @define(eq=False)
 class Cursors:
-    """A cursor cache for one cluster's state.  It affects only speed, never results."""
+    """A cursor cache for one cluster's state.  Only a count with a limit depends on it."""
 
     _lock: AbstractContextManager[object] = field(factory=nullcontext)
     """Guards ``_cursors``.  Pass a real lock if several threads share the cache."""
@@ -87,15 +90,31 @@ class Cursors:
 
     def count(self, state: Readable, query: Range, present: int) -> RangeResult:
         """Count the keys in a range, scanning only the part that no cached count covers."""
+        limit = sys.maxsize if query.count_all or not query.limit else query.limit
+        start, count = self._counted_part(state, query, present, limit)
+        names = state.iterate_keys(start[:1], start, query.end) if start < query.end else iter(())
+        last = deque(enumerate(islice(names, limit), 1), maxlen=1)
+        count += last[0][0] if last else 0
+        following = next(names, None)
+        if count >= KEPT_COUNT_MIN:
+            self._keep((query.key, following or query.end, present), _Cursor(present, count, None))
+        return RangeResult(present, (), count, following is not None)
+
+    def _counted_part(
+        self, state: Readable, query: Range, present: int, limit: int
+    ) -> tuple[bytes, int]:
+        """Return the end and the current count of the longest cached part of the range."""
+        earliest = max(history.oldest(state), present - limit)
         with self._lock:
-            ends = [end for start, end, _ in self._cursors if start == query.key < end <= query.end]
+            ends = [
+                end
+                for (start, end, revision), cursor in self._cursors.items()
+                if start == query.key < end <= query.end
+                if max(earliest, present - (cursor.remaining or 0)) <= revision <= present
+            ]
         covered = replace(query, end=max(ends, default=query.key))
         known = _count(state, covered, present, self._find(covered, present))
-        rest = query if known is None else replace(query, key=covered.end)
-        count = (known or 0) + keys.read(state, rest, present).count
-        if count >= KEPT_COUNT_MIN:
-            self._keep((query.key, query.end, present), _Cursor(present, count, None))
-        return RangeResult(present, (), count)
+        return (query.key, 0) if known is None else (covered.end, known)
 
     def _find(self, query: Range, revision: int) -> _Cursor | None:
         """Return the newest cursor for exactly this range that is no newer than ``revision``."""

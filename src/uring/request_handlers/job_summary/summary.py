@@ -13,10 +13,10 @@ from uring.core.engine.interface import Engine
 from uring.core.recipes import assignments, partitions
 from uring.core.recipes.jobs import timers
 from uring.core.recipes.jobs.schedules.keys import LIVE
-from uring.errors import Forbidden, NotFound, Unavailable, UringError
+from uring.errors import Forbidden, NotFound, Overloaded, Unavailable, UringError
 from uring.request_handlers.assignments import count_items, counted_prefixes
 from uring.request_handlers.encoding.replies import INTERNAL
-from uring.request_handlers.named_sets import set_names
+from uring.request_handlers.named_sets import NAMES_MAX, set_names
 from uring.request_handlers.pacing import Pace
 from uring.request_handlers.partitions import read_view
 from uring.request_handlers.schedules import read_schedules
@@ -123,7 +123,11 @@ async def summarize(
         if kind not in kinds:
             continue
         unavailable = 0
-        for name in await set_names(engine, sets.prefix, is_stale):
+        names, is_complete = await set_names(engine, sets.prefix, is_stale)
+        if not is_complete:
+            reason = f"{sets.prefix} has more than {NAMES_MAX:,} entries; move other keys elsewhere"
+            left_out.append(Omission(kind, None, Overloaded.code, reason))
+        for name in names:
             await pace.step()
             try:
                 jobs[kind].append(await sets.read(engine, name, is_stale))

@@ -18,7 +18,7 @@ from uring.core.keyspace.ranges import prefix_range
 from uring.core.recipes.jobs.timers import PREFIX, SET_NAME_BYTES_MAX, TimerKeys
 from uring.errors import NotFound, UringError
 from uring.request_handlers.arguments import Outcome, ReadingTask
-from uring.request_handlers.named_sets import key_range, set_names
+from uring.request_handlers.named_sets import count_range, set_names
 from uring.request_handlers.pacing import Pace
 from uring.request_handlers.timers.counts import GetTimers
 
@@ -94,7 +94,7 @@ class ChartSteps:
         try:
             # Ignore errors, because the backlogs are counted again for a later data point.
             with suppress(UringError, CancelledError):
-                names = await set_names(self._engine, PREFIX, is_stale=True)
+                names, _ = await set_names(self._engine, PREFIX, is_stale=True)
                 names = [name for name in names if len(name.encode()) <= SET_NAME_BYTES_MAX]
                 self._forget_others({name.encode() for name in names})
                 pace = Pace(self._clock)
@@ -147,6 +147,6 @@ class ChartSteps:
             (keys.due, keys.due_before(before)),
             (keys.keyed.by_time, keys.keyed.period_of(before)),
         )
-        ranges = [key_range(start, end, count_only=True) for start, end in bounds]
+        ranges = [count_range(start, end) for start, end in bounds]
         counts = await read(self._engine, *ranges, stale=True)
         activity.set_backlog(sum(each.count for each in counts))

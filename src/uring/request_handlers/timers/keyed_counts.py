@@ -26,7 +26,7 @@ from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.jobs.keyed_timers import PERIOD_MS, KeyedIndex, Position
 from uring.core.recipes.jobs.timer_limits import PublishedLimits
 from uring.core.recipes.jobs.timers import TimerKeys, WorkerInfo
-from uring.request_handlers.named_sets import key_range
+from uring.request_handlers.named_sets import count_prefix, count_range, key_range
 from uring.utils.batching import batched
 
 FEW_KEYS = 100
@@ -80,6 +80,8 @@ class KeyedCounts:
     examples: Sequence[tuple[int, str]] = ()
     """Examples of late timers, as (due time in milliseconds, name), oldest first."""
     backlogs: Sequence[dict[str, Any]] = ()
+    is_counting: bool = False
+    """Whether a range was too large for one count, so that the numbers are too low."""
 
 
 @define
@@ -94,12 +96,13 @@ class _Scan:
     is_complete: bool = False
 
 
-@frozen
+@define
 class KeyedCounter:
     _engine: Engine
     _index: KeyedIndex
     _limits: PublishedLimits
     _is_stale: bool
+    _is_counting: bool = field(default=False, init=False)
 
     async def count(self, now: int, late_before: int) -> KeyedCounts:
         index = self._index
@@ -129,9 +132,10 @@ class KeyedCounter:
             # between the two reads would be in the total but not subtracted, and so be reported as
             # late.
             excused = await self._count_by_key(oldest, saturated, late_before)
-            late = await self._count_before(late_before) - sum(excused.values())
+            if not (excused and self._is_counting):  # or else too few would be subtracted
+                late = await self._count_before(late_before) - sum(excused.values())
         # This comes last, so that the node can continue from its count of the earlier periods.
-        (everything,) = await self._read(prefix_range(index.by_time, count_only=True))
+        (everything,) = await self._read(count_prefix(index.by_time))
         examples = sorted(
             (each.time, each.name)
             for each in oldest.positions
@@ -149,6 +153,7 @@ class KeyedCounter:
             late_since=late_since,
             examples=examples,
             backlogs=limits.largest(backlogs),
+            is_counting=self._is_counting or everything.more,
         )
 
     def _candidates(self, oldest: _Scan, now: int) -> list[str]:
@@ -223,8 +228,9 @@ class KeyedCounter:
     async def _count(self, ranges: Iterable[tuple[str, str]]) -> list[int]:
         counts: list[int] = []
         for batch in batched(list(ranges), COUNTS_PER_READ):
-            results = await self._read(*(key_range(*each, count_only=True) for each in batch))
+            results = await self._read(*(count_range(*each) for each in batch))
             counts += (each.count for each in results)
+            self._is_counting |= any(each.more for each in results)
         return counts
 
     async def _read(self, *ranges: Range) -> Sequence[RangeResult]:

@@ -17,7 +17,7 @@ from uring.utils.inputs.misspellings import suggestion
 async def similar_set(engine: Engine, name: str, is_stale: bool = False) -> str:
     """Return a "did you mean" suffix for an error message, or "" if no set has a similar name."""
     try:
-        names = await set_names(engine, PREFIX, is_stale)
+        names, _ = await set_names(engine, PREFIX, is_stale)
     except Forbidden:  # The token may not list all sets, so there is nothing to suggest.
         return ""
     work = partial(suggestion, name, set(names) - {name})

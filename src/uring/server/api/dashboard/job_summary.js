@@ -41,6 +41,7 @@ export async function readSummary(kind, chosen) {
   const notes = [
     gaps.length > 0 && gapText(gaps[0]),
     gaps.length > 1 && `${counted(gaps.length - 1, "other is", "others are")} not checked either.`,
+    [...byName.values()].some((set) => set.counting) && "Some sets are still being counted, so their numbers are too low.",
     age >= OLD_SECONDS && `Counted ${duration(age)} ago.`,
   ];
   return Object.assign([...byName.values()], { isIncomplete: gaps.length > 0, note: notes.filter(Boolean).join(" ") });
