@@ -89,9 +89,10 @@ class FailureTests(WorkTestCase):
         self.assertIn("stopped by itself", self.wait_for_error("a"))
         self.wait_for("start", 2)
 
-    def test_failing_partition_shows_its_exit_code_in_the_doctor(self):
+    def test_failing_partition_shows_its_exit_code_in_the_doctor_and_the_listing(self):
         self.work("partitions", "exit 4", "--count=1")
         self.wait_for_finding("sh failed with exit code 4")
+        self.wait_until(lambda: "exit code 4" in self.uring("partitions", "show", "feeds"))
 
     def test_failing_timer_is_retried_and_keeps_its_exit_code_and_output(self):
         self.timers.set("a", after=0)

@@ -14,7 +14,6 @@ its descendants.
 
 from __future__ import annotations
 
-import json
 import os
 import select
 import shutil
@@ -82,9 +81,9 @@ class Guard:
 
     def _start(self) -> Popen[bytes]:
         marker = [self._marker, os.fstat(self._marker).st_ino, os.getsid(0)]
-        arguments = [self._grace, self.folder_prefix, marker if self._has_sessions else None]
+        arguments = [self._grace, self.folder_prefix, *(marker if self._has_sessions else ())]
         return Popen(
-            [sys.executable, "-P", "-m", __name__, json.dumps(arguments)],
+            [sys.executable, "-P", "-m", __name__, *map(str, arguments)],
             stdin=self._reader,
             stdout=DEVNULL,
             pass_fds=descendants.writing_ends(),
@@ -147,7 +146,8 @@ def _note(processes: Processes, deadlines: dict[int, float], pid: int, kill_by: 
     deadlines[pid] = kill_by
 
 
-def main(grace: float, folder_prefix: str, marker: list[int] | None) -> None:
+def main(grace: float, folder_prefix: str, marker: list[int]) -> None:
+    """``marker`` has the arguments of ``Sessions.add_holders``, or is empty for a single tree."""
     # A service manager sends these signals to all of a service's processes.  Ignore them, because
     # the guard must outlive its parent.
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
@@ -168,7 +168,7 @@ def main(grace: float, folder_prefix: str, marker: list[int] | None) -> None:
         elif overdue := [pid for pid, it in pending.items() if it <= seconds()]:
             processes.of(overdue).send(signal.SIGKILL)
             killed.update(overdue)
-    if isinstance(processes, Sessions) and marker and min(deadlines, default=0) < 0:
+    if isinstance(processes, Sessions) and min(deadlines, default=0) < 0:
         processes.add_holders(*marker)
     kill_by = min(deadlines.values(), default=inf)
     processes.terminate(grace, lambda: kill_by)
@@ -180,4 +180,4 @@ def main(grace: float, folder_prefix: str, marker: list[int] | None) -> None:
 
 
 if __name__ == "__main__":
-    main(*json.loads(sys.argv[1]))
+    main(float(sys.argv[1]), sys.argv[2], list(map(int, sys.argv[3:])))

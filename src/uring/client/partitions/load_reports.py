@@ -44,9 +44,14 @@ class LoadReporter:
             self._report.seen = token
             self._store_soon()
 
-    def set_failing(self, number: int, is_failing: bool) -> None:
-        if is_failing != (number in self._report.failing):
+    def set_failing(self, number: int, error: str | None) -> None:
+        """Report a partition's first error since it has worked, or with None, that it works."""
+        if (error is not None) != (number in self._report.failing):
             self._report.failing ^= {number}
+            if error is None:
+                del self._report.errors[number]
+            else:
+                self._report.errors[number] = error
             self._store_soon()
 
     def set_item_count(self, number: int, items: int) -> None:
@@ -57,7 +62,7 @@ class LoadReporter:
     def forget(self, number: int) -> None:
         self.meters.pop(number, None)
         self._report.item_counts.pop(number, None)
-        self.set_failing(number, False)
+        self.set_failing(number, None)
 
     def report_loads(self) -> None:
         """Start sending periodic load reports.

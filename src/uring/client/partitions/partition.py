@@ -55,8 +55,8 @@ class Partition(FencedKey):
 
     :meta private:
     """
-    _on_failing: Callable[[int, bool], None] = lambda number, is_failing: None
-    """Called with the partition's number, and whether its work keeps failing."""
+    _on_failing: Callable[[int, str | None], None] = lambda number, error: None
+    """Called with the partition's number, and the error with which it keeps failing, or None."""
     _on_item_count: Callable[[int, int], None] = lambda number, items: None
     """Called with the partition's number, and how many items it has."""
     _meter: LoadMeter | None = None
@@ -161,7 +161,7 @@ class Partition(FencedKey):
         """Report that the work keeps failing with ``error``, or pass None once it has recovered."""
         if self._loss is not None:
             return
-        self._on_failing(self.number, error is not None)
+        self._on_failing(self.number, error)
         if error is None:
             self._problems.partitions.resolve(self)
         else:

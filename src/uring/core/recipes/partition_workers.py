@@ -134,7 +134,7 @@ class Report:
     failing: set[int] = field(factory=set)
     """The numbers of the partitions whose work keeps failing."""
     errors: dict[int, str] = field(factory=dict)
-    """Their errors, for the protocol ``Work``.  A Python worker publishes them as its problems."""
+    """Their errors."""
     loads: dict[int, float] = field(factory=dict)
     unread_since: int = 0
     """The wall-clock time since which a node cannot deliver its messages to the worker, or 0."""
