@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Any
+from typing import Annotated, Any
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.keyspace.records import KeyValue
-from uring.core.recipes.assignments import AssignmentKeys, placement
+from uring.core.recipes.assignments import NAME_BYTES_MAX, AssignmentKeys, placement
 from uring.core.recipes.items import check_set_name
 from uring.core.recipes.partitions import partition_number
 from uring.errors import NotFound
 from uring.request_handlers import kv
-from uring.request_handlers.arguments import PAGE_BYTES, Count, Outcome, Prefix, ReadingTask
+from uring.request_handlers.arguments import PAGE_BYTES, Count, Outcome, ReadingTask
 from uring.request_handlers.assignments import item_view
 from uring.request_handlers.named_sets import read_keys
 from uring.request_handlers.partitions import KEYS_PER_READ, read_view
@@ -26,7 +26,7 @@ ITEMS_PER_READ = 16
 
 
 class ItemSearch(Struct, frozen=True):
-    prefix: Prefix = ""
+    prefix: Annotated[str, Meta(max_length=NAME_BYTES_MAX)] = ""
     failing: bool = False
     limit: Count = 100
     """How many keys to examine.  They are in the order of a hash, so a prefix only filters them."""
