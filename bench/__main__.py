@@ -19,6 +19,7 @@
     bench/run routing --baseline DIR                   also beside the router of another checkout
     bench/run routing-growth                           a router with 500 and 5,000 keys or sockets
     bench/run monitoring --rounds 1                    metrics, dashboard and doctor with 5,000 sets
+    bench/run capacity --help                          large stores, with options of their own
 
 The clusters run at the same time.  In each round, every workload is measured with one cluster after
 the other.  The tables are written to the standard output.

@@ -23,6 +23,11 @@ def program() -> str | None:
     return shutil.which("etcd")
 
 
+def version_of(path: str) -> str:
+    output = subprocess.run([path, "--version"], capture_output=True, text=True, check=True).stdout
+    return output.splitlines()[0].rpartition(" ")[2]
+
+
 class Etcd(ProgramCluster):
     """A cluster of etcd."""
 
@@ -38,9 +43,7 @@ class Etcd(ProgramCluster):
 
     def version(self) -> str:
         """Return the version of etcd."""
-        command = [self._program, "--version"]
-        output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-        return output.splitlines()[0].rpartition(" ")[2]
+        return version_of(self._program)
 
     def command(self, node: int) -> list[str]:
         """See Cluster."""

@@ -25,19 +25,19 @@ def has_go() -> bool:
     return bool(shutil.which("go")) and (_PACKAGES / "src/go.etcd.io/etcd/clientv3").is_dir()
 
 
-def _program(directory: Path) -> Path:
-    """Return the path of the compiled client."""
-    program = directory / _SOURCE.stem
+def compile_go(source: Path, directory: Path) -> Path:
+    """Return the path of the compiled ``source``, which is built in ``directory`` once."""
+    program = directory / source.stem
     if not program.exists():
         options = {"GO111MODULE": "off", "GOPATH": str(_PACKAGES), "CGO_ENABLED": "0"}
         environment = {"HOME": str(directory), **os.environ, **options}
-        subprocess.run(["go", "build", "-o", program, _SOURCE], env=environment, check=True)
+        subprocess.run(["go", "build", "-o", program, source], env=environment, check=True)
     return program
 
 
 def go_command(cluster: Cluster, load: str, nodes: int = NODES, **options: object) -> list[str]:
     """Return the command for a load at the leader and at further nodes."""
-    leader, program = cluster.leader(), _program(cluster.directory.parent)
+    leader, program = cluster.leader(), compile_go(_SOURCE, cluster.directory.parent)
     ports = [cluster.etcd_port((leader + each) % NODES) for each in range(nodes)]
     options["endpoints"] = ",".join(f"127.0.0.1:{port}" for port in ports)
     return [str(program), *(f"--{name}={value}" for name, value in options.items()), load]

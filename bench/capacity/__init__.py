@@ -1,0 +1,1 @@
+"""Measurements of large stores; see ``bench/run capacity --help``."""
