@@ -39,6 +39,7 @@ from uring.errors import (
     Unavailable,
     UringError,
 )
+from uring.raft_node.backup.directory import Draft
 
 
 class UseTests(SynchronousTestCase):
@@ -309,7 +310,9 @@ class BackupTests(SynchronousTestCase):
 
     def test_reserve(self) -> None:
         """A backup ends with an error before the disk is full."""
-        add = backup.size_counter(Path())
+        draft = Draft.beside(Path(self.mktemp()))
+        self.addCleanup(draft.discard)
+        add = backup.size_counter(draft, lambda size: None)
         add(1)
         self.patch(backup, "RESERVE", 1 << 60)
         self.assertRaises(OSError, add, 1)

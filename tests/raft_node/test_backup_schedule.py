@@ -18,7 +18,7 @@ from tests.support.commands import put
 from tests.support.node_harness import make_harness
 from uring.core.diagnosis.findings import Kind
 from uring.core.keyspace.state_machine import StateMachine
-from uring.raft_node.backup import backup_file, streaming
+from uring.raft_node.backup import backup_file, directory, streaming
 from uring.raft_node.backup.backup_file import BackupReader
 from uring.raft_node.backup.directory import Archive, ArchiveError, Draft
 from uring.raft_node.backup.schedule import RETRY_SECONDS
@@ -165,6 +165,21 @@ class KeepingTests(PeriodicTestCase):
         self.pass_time(RETRY_SECONDS)
         self.assertIsNone(self.status()["problem"])
         self.assertNotEqual(self.names(), before)
+
+    def test_damage_in_the_middle_of_a_large_backup_is_found(self):
+        self.patch(directory, "WRITE_BACK_BYTES", 1)
+        self.pass_time(30)
+        before = self.names()
+        self.assertEqual(len(before), 1)
+        write = Archive.write
+
+        def damaged(archive, draft, piece):
+            write(archive, draft, piece.replace(b"covered", b"Covered"))
+
+        self.patch(Archive, "write", damaged)
+        self.pass_time(HOUR)
+        self.assertEqual(self.names(), before)
+        self.assertIn("checksum is wrong", self.status()["problem"])
 
     def test_node_that_catches_up(self) -> None:
         """A node that lost its data replaces none of its backups until it has as much again."""

@@ -212,6 +212,15 @@ class ReserveTests(NodeTestCase):
         self.assertNotIsInstance(self.answer(harness, put(key, "", lease)), DiskFull)
         self.assertIsInstance(self.answer(harness, put(key, "x" * 2000, lease)), DiskFull)
 
+    def test_reserve_leaves_room_for_a_compaction(self):
+        harness = self.leader(free_bytes=lambda: 150_000, disk_reserve=1000)
+        for number in range(20):
+            self.answer(harness, put(f"k{number}", "x" * 10_000))
+        harness.node.compaction.flush()
+        harness.settle()
+        self.look(harness)
+        self.assertIsInstance(self.answer(harness, put("k", "v")), DiskFull)
+
     def test_node_that_starts_without_space_refuses_its_first_write(self) -> None:
         harness = self.leader(free_bytes=lambda: 0, disk_reserve=RESERVE)
         self.assertIsInstance(self.answer(harness, put("k", "v")), DiskFull)
@@ -280,8 +289,8 @@ class ReserveTests(NodeTestCase):
     @slow
     def test_writes_while_space_is_released(self) -> None:
         """If the journal becomes full meanwhile, writes do not wait until all space is released."""
-        self.patch(leveldb, "MERGED_BYTES", 100_000)
         harness = self.watched()
+        harness.directory.state.database.table_bytes = 100_000 // leveldb.MERGED_TABLES
         end_flush, flushes = ValueLog.end_flush, []
 
         def count(values: ValueLog, deleted: bytes) -> Any:

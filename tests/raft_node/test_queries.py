@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.commands import get, put, values
 from tests.support.disk import ManualDisk
 from tests.support.node_harness import NodeHarness, make_harness
-from uring.core.keyspace.commands import Range
+from uring.core.keyspace.commands import Range, RangeResult
 from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import CLIENT
 from uring.core.keyspace.work_budget import Budget
@@ -47,6 +47,17 @@ class QueryTests(NodeTestCase):
             self.assertEqual((answers, values(one), values(few)), ([], ["1"], ["1"]))
             self.harness.settle()
             self.assertEqual(values(answers), ["1"])
+
+    def test_long_scan_ends_when_its_client_leaves(self):
+        self.patch(queries, "READER_BUDGET", Budget(0, 0))
+        self.harness.node.engine.submit([put(f"k{it}", "") for it in range(100)], lambda _: None)
+        self.harness.settle()
+        for replies, expected in ([True] * 9, RangeResult), ([True, True, False], Unavailable):
+            answers = []
+            is_wanted = iter(replies).__next__
+            self.harness.node.engine.query([ALL], answers.extend, is_wanted=is_wanted)
+            self.harness.settle()
+            self.assertIsInstance(answers[0], expected)
 
     def test_sees_what_was_there(self) -> None:
         """It is answered from the state of when it was its turn."""

@@ -78,6 +78,15 @@ class ReclamationTests(NodeTestCase):
         self.assertEqual(self.passes, 3)
 
     @slow
+    def test_pass_of_ten_seconds_is_not_repeated_for_ninety(self):
+        self.fill(85)
+        self.running.pass_time(11.0)  # the background thread does not run meanwhile
+        self.running.settle()
+        self.free(10)
+        self.wait(85)
+        self.assertEqual(self.passes, 1)
+
+    @slow
     def test_node_rests_after_a_slow_pass(self):
         self.fill(85)
         self.running.pass_time(3.0)  # the background thread does not run meanwhile

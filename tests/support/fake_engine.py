@@ -201,6 +201,7 @@ class FakeEngine:
         done: Done,
         stale: bool = False,
         check: Check | None = None,
+        is_wanted: Any = None,
     ) -> None:
         """Answer at once, or when released; a stale read even without a leader."""
         if self.error is not None and not stale:

@@ -90,6 +90,11 @@ class Context:
     def id(self) -> int:
         return self.settings.node_id
 
+    def disk_reserve(self) -> int:
+        """Return how many bytes of the disk must stay free, or 0 if that is not checked."""
+        reserve = self.settings.disk_reserve
+        return reserve and max(reserve, self.directory.state.database.compaction_bytes())
+
     def connected_hellos(self) -> dict[int, Hello]:
         """Return the hello message of each currently connected node, by node ID."""
         connected = self.mesh.connected()

@@ -284,7 +284,7 @@ class RaftLoop:
             is_awaited = False
 
     def _is_throttled(self) -> bool:
-        """Return whether the queued entries must wait because the journal is nearly full.
+        """Return whether the queued entries must wait because the database is behind.
 
         Elections and membership changes are never throttled.
         """

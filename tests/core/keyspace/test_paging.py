@@ -42,6 +42,12 @@ class CursorTests(KeyspaceTestCase):
                 )
                 self.assertEqual(page.count, (50 if revision else 100) - len(names))
 
+    def test_first_page_of_a_repeated_listing_visits_only_the_changes(self):
+        answer(self.state, [FIRST], self.cursors)
+        self.one(Put(b"ka new", b""))
+        (page,) = answer_within(self.state, [FIRST], Budget(10, 10**6), cursors=self.cursors)
+        self.assertEqual(page.count, 101)
+
     def test_later_counts_visit_only_the_changes_and_the_added_range(self):
         def counts(end):
             return [Range(b"ka", each, count_only=True) for each in (b"ka%03d" % end, b"kb")]

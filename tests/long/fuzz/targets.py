@@ -204,7 +204,10 @@ def _chunk(data: bytes) -> None:
         found = split_chunk(data)
     except SnapshotRejected:
         return
-    records = [struct.pack(">II", len(key), len(value)) + key + value for key, value in found]
+    records = [
+        struct.pack(">II", len(key), len(value)) + key + value
+        for key, value in zip(*found, strict=True)
+    ]
     assert b"".join(records) == data
 
 

@@ -19,7 +19,7 @@ from uring.raft_node.maintenance import lease_expiry
 from uring.raft_node.maintenance import log_compaction as compaction
 from uring.raft_node.requests import command_batches as proposals
 from uring.raft_node.requests import queries
-from uring.raft_node.store import database, state, value_log
+from uring.raft_node.store import database, held_log, state, value_log
 from uring.request_handlers.encoding import watch_events
 from uring.request_handlers.timers import actions
 
@@ -34,6 +34,9 @@ LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[object, ...]], ...] = (
     ("_CHUNK", (database,), (1, 7)),
     ("STORED_BYTES", (compaction, state), (1, 500)),
     ("HELD_BYTES", (compaction,), (20_000,)),
+    ("HELD_DIVISOR", (compaction,), (1, 0.01)),
+    ("BLOCK_BYTES", (held_log,), (1, 500)),
+    ("FILE_BYTES", (held_log,), (1, 1000)),
     ("DELETED_AT_ONCE", (state,), (1, 3)),
     ("FILE_BYTES", (value_log,), (1, 1000)),
     ("UNFLUSHED_BYTES", (value_log,), (1000, 20_000)),

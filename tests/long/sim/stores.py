@@ -29,11 +29,11 @@ from tests.long.sim.syncs import patch_file_system
 from tests.long.sim.values import ValueOs, ValuePath
 from uring.raft_node.store import database as database_module
 from uring.raft_node.store import directory as directory_module
+from uring.raft_node.store import held_log, tombstones
 from uring.raft_node.store import journal as journal_module
 from uring.raft_node.store import leveldb as leveldb_module
 from uring.raft_node.store import overlay as overlay_module
 from uring.raft_node.store import snapshots as snapshots_module
-from uring.raft_node.store import tombstones
 from uring.raft_node.store import value_log as value_log_module
 from uring.raft_node.store.directory import DataDirectory, _open, explained
 from uring.raft_node.store.fixed_files import FixedFiles
@@ -242,6 +242,26 @@ class _Executor(Executor):
         return future
 
 
+class _ScratchFile:
+    """A temporary file, which no crash can leave behind."""
+
+    def __init__(self, directory: Place) -> None:
+        self._files = directory.files
+        self._content = bytearray()
+
+    @property
+    def size(self) -> int:
+        return len(self._content)
+
+    def append(self, data: bytes) -> int:
+        self._files.touch()
+        self._content += data
+        return self.size - len(data)
+
+    def read(self, offset: int, size: int) -> bytes:
+        return bytes(self._content[offset : offset + size])
+
+
 @contextmanager
 def simulated_files(random: Random) -> Iterator[None]:
     """Let the stores work on :class:`Files` while this lasts."""
@@ -254,13 +274,19 @@ def simulated_files(random: Random) -> Iterator[None]:
         patch.object(tombstones, "GAP_KEYS", 2),
         patch.object(value_log_module, "INLINE_BYTES", 1000),
         patch.object(overlay_module, "HIDDEN_KEYS", 2),
-        patch.object(tombstones, "perf_counter", itertools.count().__next__),
-        patch.object(tombstones, "thread_time", itertools.count().__next__),
+        patch.multiple(
+            tombstones,
+            perf_counter=itertools.count().__next__,
+            thread_time=itertools.count().__next__,
+        ),
         patch_file_system(journal_module, JournalOs()),
+        patch.object(held_log, "ScratchFile", _ScratchFile),
+        patch.object(leveldb_module, "disk_usage", lambda path: SimpleNamespace(total=0)),
         patch.object(FixedFiles, "of", lambda path: None),
         patch.multiple(leveldb_module, sync_directory=_sync_directory, matching=Place.glob),
-        patch.object(directory_module, "sync_directory", _sync_directory),
-        patch.object(directory_module, "create_file", _create_journal),
+        patch.multiple(
+            directory_module, sync_directory=_sync_directory, create_file=_create_journal
+        ),
         patch.object(directory_module, "make_private", lambda *_: None),
         patch.multiple(directory_module, shutil=_Shutil, exists=Place.exists),
         patch.object(directory_module, "os", _Os(random)),

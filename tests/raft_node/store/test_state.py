@@ -6,6 +6,7 @@ import contextlib
 import re
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 from unittest import mock
 
 from tests.raft_node.store.base import (
@@ -21,6 +22,7 @@ from tests.raft_node.store.base import (
 from tests.selection import slow
 from uring.raft_node.raft.types import ConfState, HardState, SnapshotMeta
 from uring.raft_node.store import database as database_module
+from uring.raft_node.store import leveldb
 from uring.raft_node.store import state as state_module
 from uring.raft_node.store.directory import DataDirectory, open_directory
 from uring.raft_node.store.failures import DirectoryError
@@ -145,6 +147,7 @@ class MergeTests(DirectoryTestCase):
     @slow
     def test_free_space(self) -> None:
         """LevelDB writes only a part of the state again before it deletes the old tables."""
+        self.patch(leveldb, "disk_usage", lambda path: SimpleNamespace(total=1 << 30))
         directory = self.open()
         write(directory.log, run(1, 2))
         commit(directory.state, 1, {b"%02d" % number: bytes(1 << 20) for number in range(50)})
@@ -156,6 +159,15 @@ class MergeTests(DirectoryTestCase):
         sizes = re.findall(r"Compacted .* => (\d+) bytes", log.read_text()[before:])
         self.assertLess(max(map(int, sizes)), 25 << 20)
         self.assertLess(directory.state.database.size(), 42 << 20)
+
+    def test_tables_grow_with_the_disk(self):
+        sizes = []
+        for total in 10**8, 10**10, 10**12:
+            self.patch(
+                leveldb, "disk_usage", lambda path, total=total: SimpleNamespace(total=total)
+            )
+            sizes.append(leveldb.table_bytes(self.base))
+        self.assertEqual(sizes, [2 << 20, 10**7, 32 << 20])
 
 
 class SnapshotTests(DirectoryTestCase):

@@ -115,7 +115,7 @@ class ShufflingEngine(FakeEngine):
     def submit(self, commands, done, check=None, client=None):
         self.writes.append(partial(super().submit, commands, done, check, client))
 
-    def query(self, queries, done, stale=False, check=None):
+    def query(self, queries, done, stale=False, check=None, is_wanted=None):
         self.reads.append(partial(super().query, queries, done, stale, check))
 
     def run(self, random):

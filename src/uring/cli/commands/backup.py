@@ -62,7 +62,7 @@ def backup(settings: Settings, file: Path, force: bool) -> None:
             try:
                 node = settings.blocking_client(endpoint, retry=False)
                 with node, progress_bar("receiving", None, "bytes") as advance:
-                    node.backup(draft.file, size_counter(target.parent, advance))
+                    node.backup(draft.file, size_counter(draft, advance))
                 manifest = draft.verified()
                 _check(manifest, before)
                 draft.keep_as(target)
@@ -134,17 +134,16 @@ def _check(manifest: Manifest, before: Manifest | None) -> None:
         )
 
 
-def size_counter(
-    directory: Path, advance: Callable[[int], None] = lambda size: None
-) -> Callable[[int], None]:
+def size_counter(draft: Draft, advance: Callable[[int], None]) -> Callable[[int], None]:
     """Return a progress callback that checks the free disk space, then calls ``advance``.
 
-    The callback raises OSError if the disk that holds ``directory`` is nearly full.
+    The callback raises OSError if the draft's disk is nearly full.
     """
 
     def add(size: int) -> None:
-        if shutil.disk_usage(directory).free < RESERVE:
+        if shutil.disk_usage(draft.path.parent).free < RESERVE:
             raise OSError(f"less than {RESERVE // MIB} MiB are free; use another disk")
+        draft.write_back()
         advance(size)
 
     return add

@@ -87,7 +87,7 @@ def restore(
         keys = None
         # The preview reads the whole file.  Skip it for a pipe, which can be read only once.
         if check or is_file(file) or is_dir(file):
-            contents = _preview(settings, file)
+            contents = _preview(settings, file, verifies=check)
             file = contents.path
             manifest = contents.manifest
             keys = contents.keys
@@ -155,13 +155,16 @@ def _choose(folder: Path) -> Contents:
     )
 
 
-def _preview(settings: Settings, file: Path) -> Contents:
-    """Verify a backup, show what it contains, and warn if it is probably the wrong one."""
+def _preview(settings: Settings, file: Path, verifies: bool) -> Contents:
+    """Show what a backup contains, and warn if it is probably the wrong one.
+
+    A restore needs no ``verifies``, because it verifies the file before it replaces anything.
+    """
     if is_dir(file):
         contents = _choose(file)
     else:
         with progress_bar("checking", file.stat().st_size, "bytes") as progress:
-            contents = read_contents(file, progress)
+            contents = read_contents(file, progress, verifies)
     if not settings.json:
         show_text(_describe(contents))
     if fuller := find_fuller(contents):

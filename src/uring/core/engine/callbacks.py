@@ -18,6 +18,13 @@ Check: TypeAlias = Callable[[Sequence[Any]], Sequence[UringError | None]]
 """A function that authorizes commands or queries against the current tokens, and returns an error
 or None for each.  The engine calls it if the tokens change while a request is in flight."""
 
+IsWanted: TypeAlias = Callable[[], bool]
+"""A function that returns whether a read's client still waits.  It is called from any thread."""
+
+
+def always() -> bool:
+    return True
+
 
 class Retryable(list[Command]):
     """Commands that a client can safely retry on another node, even without an idempotency key."""

@@ -8,6 +8,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from uring.core.engine.callbacks import IsWanted, always
 from uring.core.engine.interface import Engine
 from uring.core.keyspace.commands import Command, Query, Range, RangeResult, Refused, Txn, TxnResult
 from uring.errors import Conflict, OutcomeUnknown, Overloaded, Unavailable, UringError, error_class
@@ -22,10 +23,12 @@ async def write(engine: Engine, *commands: Command) -> Sequence[Any]:
     return await answers
 
 
-async def read(engine: Engine, *queries: Query, stale: bool = False) -> Sequence[Any]:
+async def read(
+    engine: Engine, *queries: Query, stale: bool = False, is_wanted: IsWanted = always
+) -> Sequence[Any]:
     """Run ``queries`` at a single revision, and return their results or raise the first error."""
     answers: Deferred[Sequence[Any]] = Deferred()
-    engine.query(queries, partial(_answer, answers), stale)
+    engine.query(queries, partial(_answer, answers), stale, is_wanted=is_wanted)
     return await answers
 
 

@@ -200,7 +200,8 @@ def iterate(state: Readable, name: bytes, end: bytes) -> Iterator[tuple[bytes, b
 
 def _count(state: Readable, name: bytes, end: bytes) -> int:
     """Return the number of keys from ``name`` up to ``end``."""
-    return sum(1 for _ in state.iterate_keys(name[:1], name, end)) if name < end else 0
+    # No key is empty, so each counts as 1, without a step in Python.
+    return sum(map(bool, state.iterate_keys(name[:1], name, end))) if name < end else 0
 
 
 def read(

@@ -82,6 +82,10 @@ class Cursors:
             page = replace(
                 keys.read(source, replace(query, count_all=False), revision), count=count
             )
+        is_first = cursor is None or cursor.revision != revision
+        if is_first and query.count_all and page.count >= KEPT_COUNT_MIN:
+            # The next listing of this range begins with the same page.
+            self._keep((query.key, query.end, revision), _Cursor(revision, page.count, None))
         if page.more and (query.count_all or undone):
             remaining = page.count - len(page.items) if query.count_all else None
             rest = page.items[-1].name + b"\0", query.end, revision

@@ -14,7 +14,6 @@ The manifest, each chunk and the summary are blocks: they are prefixed with a 4-
 
 from __future__ import annotations
 
-import hashlib
 import struct
 from collections.abc import Iterator
 from pathlib import Path
@@ -25,16 +24,18 @@ from attrs import define, field
 from msgspec import Struct
 
 from uring.raft_node.members.succession import Succession
+from uring.raft_node.store.background_hash import BackgroundHash
 
 MAGIC = b"uring-backup 1\n"
 BLOCK_BYTES_MAX = 1 << 30
 """The maximum length of a block, in bytes.  A longer block means that the file is corrupt.
 
-A chunk is normally at most 256 KiB.  The limit is much higher because one record, which is never
+A chunk is normally at most 1 MiB.  The limit is much higher because one record, which is never
 split, can hold all the changes of a transaction.
 """
 _LENGTH = struct.Struct(">I")
 _DIGEST_BYTES = 32
+_READ_BYTES = 1 << 20
 _FIRST_KEY_OF_FORMAT_1 = b"\x01applied"
 
 
@@ -84,10 +85,12 @@ class BackupReader:
     """Reads a backup from a file, and checks that it is complete."""
 
     _file: BinaryIO
+    _verifies: bool = True
+    """If False, the checksum is ignored.  Computing it takes most of the time."""
     manifest: Manifest = field(init=False)
     summary: Summary | None = field(default=None, init=False)
     """The backup's summary, or None until all chunks have been read."""
-    _hash: Any = field(factory=hashlib.sha256, init=False)
+    _hash: BackgroundHash = field(factory=BackgroundHash, init=False)
     _first_chunk: bytes = field(init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -114,8 +117,7 @@ class BackupReader:
             yield chunk
             chunk = self._next_block()
         self.summary = _decoded(self._next_block(), Summary)
-        expected = self._hash.digest()
-        if self._file.read(_DIGEST_BYTES + 1) != expected:
+        if self._verifies and self._file.read(_DIGEST_BYTES + 1) != self._hash.digest():
             raise BackupDamaged("the checksum is wrong, or there is data after the end")
 
     def verify(self) -> Manifest:
@@ -136,14 +138,44 @@ class BackupReader:
         data = self._file.read(size)
         if len(data) != size:
             raise BackupDamaged("the backup is incomplete: its end is missing")
-        self._hash.update(data)
+        if self._verifies:
+            self._hash.update(data)
         return data
+
+
+@define
+class GrowingBackup:
+    """Verifies a backup's file while it is being written, so that little is left for the end."""
+
+    _file: BinaryIO
+    hashed: int = field(default=0, init=False)
+    """The number of bytes that have been read back."""
+    _hash: BackgroundHash = field(factory=BackgroundHash, init=False)
+
+    def read_back(self) -> None:
+        """Hash what has been written, except for the end, which may be the checksum."""
+        end = self._file.tell()
+        self._file.seek(self.hashed)
+        while (size := min(end - _DIGEST_BYTES - self.hashed, _READ_BYTES)) > 0:
+            self._hash.update(self._file.read(size))
+            self.hashed += size
+        self._file.seek(end)
+
+    def verify(self) -> Manifest:
+        """Return the complete backup's manifest.  Raise BackupDamaged if the file is corrupt."""
+        self.read_back()
+        self._file.seek(0)
+        manifest = BackupReader(self._file, verifies=False).manifest
+        self._file.seek(self.hashed)
+        if self._file.read() != self._hash.digest():
+            raise BackupDamaged("the checksum is wrong, or the end is missing")
+        return manifest
 
 
 def read_manifest(path: Path) -> Manifest:
     """Return a backup's manifest without verifying the rest.  Raise BackupDamaged or OSError."""
     with path.open("rb") as file:
-        return BackupReader(file).manifest
+        return BackupReader(file, verifies=False).manifest
 
 
 def _decoded(data: bytes, kind: type[Any]) -> Any:

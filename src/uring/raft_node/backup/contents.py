@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import pairwise
@@ -9,6 +10,7 @@ from pathlib import Path
 
 from attrs import frozen
 
+from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import CLIENT
 from uring.raft_node.backup.backup_file import BackupDamaged, BackupReader, Manifest, read_manifest
 from uring.raft_node.backup.names import parse_name
@@ -30,18 +32,24 @@ class Contents:
     """The number of client keys in the backup, including those for schedules and timers."""
 
 
-def read_contents(path: Path, progress: Callable[[int], None] = lambda size: None) -> Contents:
-    """Read a whole backup and count its keys.  Raise BackupDamaged if it is corrupt."""
-    keys = 0
+def read_contents(
+    path: Path, progress: Callable[[int], None] = lambda size: None, verifies: bool = True
+) -> Contents:
+    """Read a whole backup and count its keys.  Raise BackupDamaged if it is corrupt.
+
+    Without ``verifies``, only damage to the file's structure is noticed.
+    """
+    count = 0
     with path.open("rb") as file:
-        reader = BackupReader(file)
+        reader = BackupReader(file, verifies)
         for chunk in reader.chunks():
             try:
-                keys += sum(key.startswith(DATA + CLIENT) for key, _ in split_chunk(chunk))
+                keys, _ = split_chunk(chunk)
             except SnapshotRejected as problem:
                 raise BackupDamaged(f"the backup is damaged: {problem}") from None
+            count += bisect_left(keys, DATA + after(CLIENT)) - bisect_left(keys, DATA + CLIENT)
             progress(len(chunk))
-    return Contents(path, reader.manifest, keys)
+    return Contents(path, reader.manifest, count)
 
 
 def find_fuller(backup: Contents) -> Contents | None:

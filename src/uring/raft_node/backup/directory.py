@@ -18,12 +18,12 @@ from pathlib import Path
 from tempfile import mkstemp
 from typing import BinaryIO
 
-from attrs import define, evolve, frozen
+from attrs import define, evolve, field, frozen
 
-from uring.raft_node.backup.backup_file import BackupDamaged, BackupReader, Manifest, read_manifest
+from uring.raft_node.backup.backup_file import BackupDamaged, GrowingBackup, Manifest, read_manifest
 from uring.raft_node.backup.names import Kept, format_name, name_prefix, parse_name
 from uring.raft_node.backup.note import BackupNote
-from uring.utils.system.durable_files import sync, sync_directory
+from uring.utils.system.durable_files import drop_cache, sync, sync_directory
 from uring.utils.system.file_checks import exists
 
 _REMEDIES = {
@@ -32,6 +32,7 @@ _REMEDIES = {
 }
 ABANDONED_SECONDS = 3600.0
 """A temporary file that is unmodified for this many seconds is assumed to be left by a crash."""
+WRITE_BACK_BYTES = 4 << 20
 NEWEST_KEPT = 24
 DAYS_KEPT = 7
 _DAY_SECONDS = 86_400
@@ -128,6 +129,7 @@ class Archive:
         """Append ``piece`` to the draft, or raise ArchiveError if the disk has no room for it."""
         self.check_room(len(piece))
         draft.file.write(piece)
+        draft.write_back()
 
     def finish(self, draft: Draft) -> tuple[Kept, list[str]]:
         """Verify and rename the draft, and delete this node's expired backups.
@@ -221,6 +223,10 @@ class Draft:
 
     path: Path
     file: BinaryIO
+    _backup: GrowingBackup = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._backup = GrowingBackup(self.file)
 
     @classmethod
     def beside(cls, path: Path) -> Draft:
@@ -233,12 +239,23 @@ class Draft:
         descriptor, name = mkstemp(prefix=f".{path.name}.", suffix=".partial", dir=path.parent)
         return cls(Path(name), os.fdopen(descriptor, "w+b"))
 
+    def write_back(self) -> None:
+        """Read back what was written, and move it to the disk.  Call this after each write.
+
+        Left in the page cache, a large backup would evict the store, and its final sync would delay
+        the journal's syncs.
+        """
+        start = self._backup.hashed
+        if self.file.tell() - start >= WRITE_BACK_BYTES:
+            self._backup.read_back()
+            # The first call for a page starts writing it, and only a later one can evict it.
+            drop_cache(self.file.fileno(), max(0, start - 8 * WRITE_BACK_BYTES))
+
     def verified(self) -> Manifest:
         """Sync the file and return its manifest.  Raise BackupDamaged if the file is corrupt."""
         self.file.flush()
         sync(self.file.fileno())
-        self.file.seek(0)
-        return BackupReader(self.file).verify()
+        return self._backup.verify()
 
     def keep_as(self, path: Path) -> None:
         """Rename the draft to ``path``.  If that file already exists, keep its permissions."""

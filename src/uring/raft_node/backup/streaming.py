@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, TypeAlias
@@ -17,10 +16,12 @@ from uring.errors import Unavailable, UringError
 from uring.raft_node.backup.backup_file import MAGIC, Manifest, Summary, block, padded
 from uring.raft_node.context import Context
 from uring.raft_node.members import succession
+from uring.raft_node.store.background_hash import BackgroundHash
 from uring.raft_node.store.snapshots import SnapshotReader
 from uring.utils.batching import batched
 
-CHUNK_BYTES = 256 * 1024
+CHUNK_BYTES = (1 << 20) - 4
+"""With its length, a chunk fits into one piece."""
 PIECE_BYTES = 1 << 20
 """The maximum size of one message, in bytes.
 
@@ -71,7 +72,7 @@ class Backup:
 
     def _read(self) -> Iterator[bytes]:
         """Yield the backup file piece by piece.  Runs in the background thread."""
-        checksum = hashlib.sha256()
+        checksum = BackgroundHash()
         size = 0
 
         def hashed(piece: bytes) -> bytes:

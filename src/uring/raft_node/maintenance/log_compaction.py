@@ -7,6 +7,7 @@ which the state machine counts its work.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 
 from attrs import define, field
@@ -14,13 +15,17 @@ from twisted.internet.interfaces import IDelayedCall
 
 from uring.core.keyspace.history import compacted_keys
 from uring.raft_node.context import Context
+from uring.raft_node.maintenance.backpressure import Backpressure
+from uring.raft_node.raft.progress import ProgressState
 from uring.raft_node.snapshot_transfer import SnapshotTransfers
 from uring.raft_node.store.log import STORED_BYTES
-from uring.raft_node.store.records import ENTRY, ENTRY_END
+from uring.raft_node.store.records import DATA, DATA_END
 
+HELD_DIVISOR = 10
+"""The leader holds a log of up to a tenth of the store's size for a lagging follower.  A longer log
+would take longer to apply than a snapshot takes to install."""
 HELD_BYTES = 1 << 30
-"""Above this log size in bytes, compaction also drops the entries that a follower will need after
-it has received a snapshot."""
+"""A follower that is receiving a snapshot is allowed at least this many bytes of log."""
 REPLAY_STEPS = 300_000
 """The database is flushed after the state machine has done this many steps of work.
 
@@ -70,6 +75,10 @@ class Compaction:
     """Callbacks to run when the next flush has finished."""
     _throttled: tuple[int, float] | None = field(default=None, init=False)
     """The (journal bytes used, time) at which throttling started, or None if not throttled."""
+    _backpressure: Backpressure = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._backpressure = Backpressure(self.context)
 
     def start_if_needed(self, is_heavy: bool = False) -> None:
         """Write pending changes if many are in memory, and flush the database if a limit is hit.
@@ -81,6 +90,8 @@ class Compaction:
         log = context.directory.log
         state = context.directory.state
         self._write_if_needed(is_heavy)
+        if self._backpressure.would_stop:  # Wait until the journal is nearly full.
+            return
         entries = state.applied_index - state.synced_index
         if (
             entries >= context.settings.log_entries_max
@@ -93,6 +104,8 @@ class Compaction:
 
     def tick(self, now: float) -> None:
         """Flush the database when the node becomes idle, so that a later restart is fast."""
+        if not self.context.installing:
+            self._backpressure.tick()
         checked_at, before = self._checked
         if now - checked_at >= PAUSE_SECONDS:
             steps = self.context.state_machine.work.steps
@@ -159,6 +172,8 @@ class Compaction:
 
     def is_throttled(self) -> bool:
         """Return whether the next log write must wait.  The Raft loop polls this on every run."""
+        if self._backpressure.is_throttled():
+            return True
         if self._throttled is None:
             return False
         journal = self.context.directory.log.journal
@@ -208,11 +223,11 @@ class Compaction:
                 context.background, job, "old changes could not be deleted", job.done
             )
 
-    def _boundaries(self) -> tuple[int, int]:
-        """Return the arguments ``boundary`` and ``stored`` for ``LogStore.flush``.
+    def _boundaries(self) -> tuple[int, int, int]:
+        """Return the arguments ``boundary``, ``stored`` and ``held`` for ``LogStore.flush``.
 
-        The log drops the entries up to ``boundary``.  Only entries after ``stored`` survive a
-        restart.
+        The log drops the entries up to ``boundary``, except those after ``held``.  Only entries
+        after ``stored`` survive a restart.
         """
         context = self.context
         log = context.directory.log
@@ -222,8 +237,28 @@ class Compaction:
         applied = min(state.applied_index, context.raft.applied)
         boundary = max(0, applied - context.settings.trailing_entries)
         stored = min(applied, max(boundary, log.trailing(STORED_BYTES)))
-        if log.database.size(ENTRY, ENTRY_END) < HELD_BYTES:
-            held = self.transfers.held_from(context.clock.seconds())
-            boundary = min(boundary, held)
-            stored = min(stored, held)
-        return boundary, stored
+        return boundary, stored, self._held_from()
+
+    def _held_from(self) -> int:
+        """Return the index after which the leader keeps the log for lagging followers."""
+        context = self.context
+        log = context.directory.log
+        reserve = context.disk_reserve()
+        if reserve and context.facts()["disk_free"] < reserve:
+            return sys.maxsize
+        allowance = log.database.size(DATA, DATA_END) // HELD_DIVISOR
+        receiver = self.transfers.held_from(context.clock.seconds())
+        needs = [(receiver, receiver, max(allowance, HELD_BYTES))]
+        for follower in context.raft.status().progress.values():
+            is_replicating = follower.state is ProgressState.REPLICATE
+            position = follower.match if is_replicating else follower.next - 1
+            # A new leader only guesses where a silent follower is.  It may be somewhat earlier.
+            needs.append((position, follower.match if follower.match == position else 0, allowance))
+        return min(
+            (
+                held
+                for position, held, limit in needs
+                if position >= log.first_index() - 1 and log.size_after(position) <= limit
+            ),
+            default=sys.maxsize,
+        )

@@ -30,8 +30,8 @@ QUOTA_GROWTH_DIVISOR = 20
 EXCEEDED_GROWTH_DIVISOR = 50
 """Above the quota, writes are refused, so a smaller gain is worth a pass."""
 REST_FACTOR = 9
-"""While a node still accepts data, it rests this many times as long as the last pass took."""
-REST_SECONDS_MAX = 60.0
+"""While a node still accepts data, it rests this many times as long as the last pass took.  So
+does any node before a retry."""
 RETRY_SECONDS = 60.0
 """The delay until a pass is retried although little has changed.  It doubles with each retry.
 
@@ -56,7 +56,7 @@ class Reclamation:
         """Reclaim space on a nearly full disk, where the change history counts too."""
         if self._can_start():
             is_compacted = floor(self.context.directory.state) != self._floor
-            reserve = self.context.settings.disk_reserve
+            reserve = self.context.disk_reserve()
             has_grown = self._growth() >= reserve // RESERVE_GROWTH_DIVISOR
             self._start_if_useful(is_compacted or has_grown)
 
@@ -82,7 +82,7 @@ class Reclamation:
     def _start_if_useful(self, has_changed: bool) -> None:
         if self._compaction.is_flushing:
             return
-        delay = backoff_delay(self._retries, RETRY_SECONDS, math.inf)
+        delay = max(backoff_delay(self._retries, RETRY_SECONDS, math.inf), self._rest_seconds)
         if not has_changed and self._idle_seconds() < delay:
             return
         state = self.context.directory.state
@@ -109,4 +109,4 @@ class Reclamation:
     def _finish(self, started_at: float) -> None:
         self._is_running = False
         self._finished_at = self.context.clock.seconds()
-        self._rest_seconds = min(REST_FACTOR * (self._finished_at - started_at), REST_SECONDS_MAX)
+        self._rest_seconds = REST_FACTOR * (self._finished_at - started_at)

@@ -216,7 +216,7 @@ class HealthReports:
             fault_codes=tuple(sorted(node.faults)),
             log_writes=log_writes,
             log_write_mean_ms=round(log_write_mean * 1000, 3),
-            disk_reserve=node.settings.disk_reserve,
+            disk_reserve=node.disk_reserve(),
             host=node.settings.host,
             data_dir=node.settings.data_dir,
             command=node.settings.command,

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from attrs import define, field
 from msgspec import Struct
 
-from uring.core.engine.callbacks import Check, Done, call_back, with_refusals
+from uring.core.engine.callbacks import Check, Done, IsWanted, always, call_back, with_refusals
 from uring.core.keyspace.commands import Query
 from uring.errors import Overloaded, Unavailable
 from uring.raft_node.settings import NodeSettings
@@ -24,6 +24,7 @@ class WaitingRead(Struct):
     done: Done
     deadline: float
     check: Check | None = None
+    is_wanted: IsWanted = always
 
 
 @define
@@ -55,13 +56,18 @@ class LinearizableReads:
     _rounds: int = field(default=0, init=False)
 
     def add(
-        self, queries: Sequence[Query], done: Done, now: float, check: Check | None = None
+        self,
+        queries: Sequence[Query],
+        done: Done,
+        now: float,
+        check: Check | None = None,
+        is_wanted: IsWanted = always,
     ) -> None:
         """Queue ``queries`` for the next read index, or fail them all if too many are waiting."""
         if self.waiting + len(queries) <= self.settings.waiting_commands:
             self.waiting += len(queries)
             deadline = now + self.settings.request_timeout
-            self._queue.append(WaitingRead(queries, done, deadline, check))
+            self._queue.append(WaitingRead(queries, done, deadline, check, is_wanted))
         else:
             error = Overloaded("too many reads are waiting on this node; try again later")
             call_back(done, [error] * len(queries))

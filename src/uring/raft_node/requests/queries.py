@@ -27,7 +27,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.python.failure import Failure
 
-from uring.core.engine.callbacks import Check, Done, call_back
+from uring.core.engine.callbacks import Check, Done, IsWanted, always, call_back
 from uring.core.keyspace.commands import GetLeases, Op, Query, Range, RangeResult, Txn, TxnResult
 from uring.core.keyspace.omitted_values import complete, is_incomplete
 from uring.core.keyspace.paging import Cursors
@@ -197,9 +197,15 @@ class QueryRunner:
     _call: IDelayedCall | None = field(default=None, init=False)
     _scans: int = field(default=0, init=False)
 
-    def run(self, queries: Sequence[Query], done: Done, check: Check | None = None) -> None:
+    def run(
+        self,
+        queries: Sequence[Query],
+        done: Done,
+        check: Check | None = None,
+        is_wanted: IsWanted = always,
+    ) -> None:
         """Run the queries of one request."""
-        self.run_all([WaitingRead(queries, done, 0.0, check)])
+        self.run_all([WaitingRead(queries, done, 0.0, check, is_wanted)])
 
     def run_all(self, reads: Sequence[WaitingRead]) -> None:
         """Run the queries of several requests."""
@@ -299,7 +305,7 @@ class QueryRunner:
                 budget = SMALL_BUDGET if any(map(_is_open_ended, queries)) else REACTOR_BUDGET
                 answers = answer_within(state, queries, budget, charges_values=True)
         except OverBudget:
-            self._read_in_thread(queries, self._checked_again(reads[0]))
+            self._read_in_thread(queries, self._checked_again(reads[0]), reads[0].is_wanted)
             return 0
         # Fail only these queries.  The node will stop when it next writes to the failed store.
         except StoreFailed as problem:
@@ -312,7 +318,7 @@ class QueryRunner:
 
     # -- in threads ------------------------------------------------------------------------------
 
-    def _read_in_thread(self, queries: Sequence[Query], done: Done) -> None:
+    def _read_in_thread(self, queries: Sequence[Query], done: Done, is_wanted: IsWanted) -> None:
         def work(view: StateView) -> list[Any] | None:
             try:
                 return answer_within(view, queries, READER_BUDGET, cursors=self.cursors)
@@ -321,20 +327,23 @@ class QueryRunner:
 
         def finished(result: Any) -> None:
             if result is None:
-                self._scan(queries, done)
+                self._scan(queries, done, is_wanted)
             else:
                 _finish(queries, done, result)
 
         if not self.read(work, finished):
             call_back(done, _unreadable(queries, REPLACED))
 
-    def _scan(self, queries: Sequence[Query], done: Done) -> None:
+    def _scan(self, queries: Sequence[Query], done: Done, is_wanted: IsWanted) -> None:
+        def work(view: StateView) -> list[Any]:
+            view.is_wanted = is_wanted
+            return answer(view, queries, self.cursors)
+
         def finished(result: Any) -> None:
             self._scans -= 1
             _finish(queries, done, result)
 
         context = self.context
-        work = partial(answer, queries=queries, cursors=self.cursors)
         if self._scans >= SCANS_MAX:
             problem = Overloaded("too many long reads are waiting on this node; try again later")
             call_back(done, [problem] * len(queries))

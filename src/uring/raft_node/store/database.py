@@ -17,7 +17,9 @@ from attrs import define, field
 from uring.raft_node.store.failures import Health
 from uring.raft_node.store.fixed_files import FixedFiles
 from uring.raft_node.store.leveldb import (
+    COMPACTED_TABLES,
     MIB,
+    TABLE_BYTES_MIN,
     Cursor,
     CursorReusingSnapshot,
     LevelDB,
@@ -31,6 +33,10 @@ from uring.raft_node.store.tombstones import CopiedValue, Gaps
 from uring.raft_node.store.value_log import Files, ValueLog, resolve
 from uring.utils.batching import batched
 
+LARGE_STORE_BYTES = 512 * MIB
+"""From this size on, a store's compactions are too expensive to be left to themselves."""
+BUSY_SECONDS = 10.0
+"""A large store that is flushed more often than this is compacting most of the time."""
 SEEK_KEYS = 4
 """The minimum number of keys for which :meth:`Database.read_all` uses a LevelDB iterator."""
 SEEK_SECONDS = 0.1
@@ -44,6 +50,8 @@ seconds, ``read_all`` uses ``get`` instead of iterators for the next 20 * t seco
 STEP_SECONDS = 0.001
 """A longer step has skipped thousands of deleted keys, and counts as exceeding that budget.  Among
 a million live keys, an iterator's longest step takes about a third of this."""
+LARGE_STORE_SECONDS = 400e-6, 0.03
+"""The same two budgets for a large store, whose iterators have many page faults."""
 READ_BYTES = 8 * MIB
 """A multi-key read stops early once its values add up to this many bytes."""
 UNLIMITED = b"\xff" * 8192
@@ -89,6 +97,11 @@ class Database:
     health: Health
     fixed_files: FixedFiles | None = None
     """None while LevelDB is closed."""
+    table_bytes: int = TABLE_BYTES_MIN
+    is_large: bool = field(default=False, init=False)
+    """Whether the tables had at least LARGE_STORE_BYTES at the last flush."""
+    _flushed_at: tuple[float, float] = field(default=(-math.inf, -math.inf), init=False)
+    """The times of the last two flushes."""
     gate: threading.Lock = field(factory=threading.Lock, init=False)
     """The lock that keeps LevelDB from being closed while the reactor thread uses it.  Other
     threads must hold it only briefly, or they would block the reactor."""
@@ -131,6 +144,10 @@ class Database:
 
     def close(self) -> None:
         """Close LevelDB and its snapshots.  Requires both gates."""
+        # A read since wait_for_seek() may have left another iterator running.
+        self._thread.shutdown()
+        # Create a new executor, because reads continue after a snapshot replaces the database.
+        self._thread = ThreadPoolExecutor(1)
         self.fixed_files = None
         for release in self._releases:
             release()
@@ -189,6 +206,8 @@ class Database:
 
     def read_one(self, key: bytes) -> bytes | None:
         """Like :meth:`get`, but the caller must hold the ``gate`` lock."""
+        if self.is_large:
+            return self.read_all([key], for_update=False)[0]
         began = perf_counter()
         value = read(self.db, key)
         self.reads += 1
@@ -200,10 +219,9 @@ class Database:
 
         The result is cut short once the values add up to :data:`READ_BYTES`.
 
-        Set ``for_update`` if the keys are about to be written.  They are then read with an
-        iterator, because calling ``get`` on frequently changed keys makes LevelDB compact over and
-        over.  The iterator runs in a helper thread with a timeout, because it can take seconds to
-        skip deleted keys.
+        Set ``for_update`` if the keys are about to be written; see :meth:`_prefers_iterator`.  An
+        iterator runs in a helper thread with a timeout, because it can take seconds to skip deleted
+        keys.
         """
         parts = batched(keys, PART_KEYS)
         began = perf_counter()
@@ -213,32 +231,56 @@ class Database:
         return values
 
     def _read_part(self, keys: list[bytes], for_update: bool) -> Iterable[bytes | None]:
-        if for_update and len(keys) >= SEEK_KEYS and monotonic() >= self._next_seek:
+        if self._prefers_iterator(len(keys), for_update) and monotonic() >= self._next_seek:
             self._next_seek = math.inf
             with suppress(TimeoutError):
                 return self._thread.submit(self._seek, keys).result(SEEK_SECONDS)
         return (read(self.db, key) for key in keys)
+
+    def _prefers_iterator(self, count: int, for_update: bool) -> bool:
+        """Return whether to read with an iterator, although ``get`` takes half the time.
+
+        LevelDB compacts a table that ``get`` has searched in vain some hundred times.  With
+        frequently changed keys, it does so over and over.  In a large store, even a light load
+        would keep it rewriting everything, unless heavy writes do that anyway.
+        """
+        if self.is_large:
+            return monotonic() - self._flushed_at[0] > 2 * BUSY_SECONDS
+        return for_update and count >= SEEK_KEYS
 
     def _seek(self, keys: list[bytes]) -> list[bytes | None]:
         times = [thread_time()]
         values = _limited(_noting_times(seek_all(self.db, keys), times))
         steps = [later - earlier for earlier, later in pairwise(times)]
         # Adjacent keys need no seek, so their budget would hide a walk through many deleted keys.
-        skipping = sum(each for each in steps if each > STEP_SECONDS)
-        excess = max(sum(steps) - len(keys) * KEY_SECONDS, skipping)
+        per_key, per_step = LARGE_STORE_SECONDS if self.is_large else (KEY_SECONDS, STEP_SECONDS)
+        skipping = sum(each for each in steps if each > per_step)
+        excess = max(sum(steps) - len(keys) * per_key, skipping)
         self._next_seek = monotonic() + 20 * excess
         return values
 
     def wait_for_seek(self) -> None:
-        """Wait for any timed-out iterator in the helper thread, so that LevelDB can be closed."""
-        self._thread.shutdown()
-        # Create a new executor, because reads continue after a snapshot replaces the database.
-        self._thread = ThreadPoolExecutor(1)
+        """Wait for any timed-out iterator in the helper thread, without blocking readers."""
+        self._thread.submit(lambda: None).result()
 
     def size(self, start: bytes = b"", stop: bytes = b"\xff") -> int:
         """Return the approximate size on disk of the keys from ``start`` up to ``stop``."""
         with self.gate:
             return self.db.approximate_size(start, stop)
+
+    def note_flush(self) -> None:
+        """Call this whenever a flush, a start or a snapshot may have changed the tables' size."""
+        self.is_large = self.size() >= LARGE_STORE_BYTES
+        self._flushed_at = self._flushed_at[1], monotonic()
+
+    def level_0_tables(self) -> int:
+        """Return the number of flushed tables that LevelDB has not compacted yet."""
+        with self.gate:
+            return int(self.db.get_property(b"leveldb.num-files-at-level0"))
+
+    def compaction_bytes(self) -> int:
+        """Return how much free disk space one of LevelDB's compactions can need."""
+        return min(self.size(), COMPACTED_TABLES * self.table_bytes)
 
 
 def _noting_times(values: Iterable[bytes | None], times: list[float]) -> Iterator[bytes | None]:

@@ -26,6 +26,7 @@ from uring.raft_node.store.failures import (
 )
 from uring.raft_node.store.file_permissions import DIRECTORY_MODE, make_private
 from uring.raft_node.store.fixed_files import FixedFiles
+from uring.raft_node.store.held_log import HeldLog
 from uring.raft_node.store.identity import ID_BYTES, Identity
 from uring.raft_node.store.journal import (
     JOURNAL_BYTES,
@@ -36,7 +37,7 @@ from uring.raft_node.store.journal import (
     secret_of,
     title,
 )
-from uring.raft_node.store.leveldb import LevelDB, open_database
+from uring.raft_node.store.leveldb import LevelDB, open_database, table_bytes
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.log import WINDOW_BYTES, LogStore
 from uring.raft_node.store.records import (
@@ -118,6 +119,8 @@ class DataDirectory:
         if not self._closed:
             self._closed = True
             self.state.close()
+            self.log.held.clear()
+            self.log.held.free()
             self.log.journal.file.close()
             self._lock.close()
 
@@ -181,9 +184,12 @@ def _open(
     if checkpoint is None:
         raise StoreDamaged("the checkpoint is missing")
     values = open_values(directory / DATABASE, db)
-    database = Database(db, values, Health(), FixedFiles.of(directory / DATABASE))
+    fixed_files = FixedFiles.of(directory / DATABASE)
+    database = Database(db, values, Health(), fixed_files, table_bytes(directory))
+    database.note_flush()  # so that the start of a large store does not wait for a compaction
     secret = secret_of(identity.instance_id)
-    log = LogStore(database, Journal(file, secret, checkpoint.position), window_bytes=window_bytes)
+    journal = Journal(file, secret, checkpoint.position)
+    log = LogStore(database, journal, HeldLog(directory), window_bytes=window_bytes)
     log.load(checkpoint)
     state = StateStore(directory, database, log)
     state.load()

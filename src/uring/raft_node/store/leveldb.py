@@ -6,6 +6,7 @@ import os
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
+from shutil import disk_usage
 from typing import Protocol
 
 from attrs import define, field
@@ -20,9 +21,15 @@ MIB = 1 << 20
 WRITE_BUFFER = 128 * MIB
 """The maximum size in bytes of LevelDB's memtable.  A full memtable blocks writers while the
 previous memtable is still being flushed, so the node normally flushes long before this limit."""
-MERGED_BYTES = 16 * MIB
-"""The total size in bytes of the values that one step of a manual compaction covers.  LevelDB needs
-about that much free disk space for the step."""
+TABLE_BYTES_MIN, TABLE_BYTES_MAX = 2 * MIB, 32 * MIB
+"""The limits on the size of LevelDB's tables; see :func:`table_bytes`."""
+OPEN_TABLES = 1000
+"""About how many tables LevelDB keeps open.  A read of another one takes four times as long."""
+COMPACTED_TABLES = 25
+"""The most tables that LevelDB chooses for one compaction, which needs as much free disk space."""
+MERGED_TABLES = 8
+"""How many tables' worth of values one step of a manual compaction covers.  A step rewrites about
+ten tables however little it covers."""
 SEEKS_AFTER_MISS = 16
 """The number of keys for which :func:`seek_all` seeks directly, after its shortcut of trying
 ``cursor.next()`` first has missed.  A miss suggests that the wanted keys are far apart."""
@@ -68,6 +75,7 @@ class LevelDB(Readable, Protocol):
     def write_batch(self, *, transaction: bool = False) -> AbstractContextManager[WriteBatch]: ...
     def snapshot(self) -> Readable: ...
     def compact_range(self, *, start: bytes, stop: bytes) -> None: ...
+    def get_property(self, name: bytes, /) -> bytes: ...
     def approximate_size(self, start: bytes, stop: bytes, /) -> int: ...
 
 
@@ -104,6 +112,15 @@ class CursorReusingSnapshot:
         self._snapshot.close()
 
 
+def table_bytes(path: Path) -> int:
+    """Return the size of new tables, such that all tables on the disk of ``path`` can be open.
+
+    The disk decides, because the size is fixed while a database is open, however far it grows.
+    Small tables suit a small disk, because their compactions need less free space.
+    """
+    return min(max(disk_usage(path).total // OPEN_TABLES, TABLE_BYTES_MIN), TABLE_BYTES_MAX)
+
+
 def open_database(path: Path, *, create: bool = False) -> LevelDB:
     """Open a LevelDB database as of its last flush, or make a new one if ``create`` is true.
 
@@ -129,12 +146,14 @@ def open_database(path: Path, *, create: bool = False) -> LevelDB:
         create_if_missing=create,
         error_if_exists=create,
         paranoid_checks=True,
-        # Use a smaller memtable while filling a new database, for example from a snapshot.
-        write_buffer_size=16 * MIB if create else WRITE_BUFFER,
+        # A snapshot fills a new database in key order, so each memtable becomes a final table.
+        write_buffer_size=max(16 * MIB, table_bytes(path)) if create else WRITE_BUFFER,
+        max_file_size=table_bytes(path),
         lru_cache_size=32 * MIB,
         bloom_filter_bits=10,
-        # Keep blocks small, because every read verifies the checksum of a whole block.
-        block_size=1024,
+        # A read verifies the checksum of a whole block, and a compaction makes a system call for
+        # each block that it writes.
+        block_size=4096,
         compression=None,
     )
     # Opening made LevelDB switch to a new MANIFEST file, but LevelDB does not sync the directory.
@@ -212,15 +231,14 @@ def flush(db: LevelDB) -> None:
         pass
 
 
-def end_of_part(db: Readable, start: bytes, stop: bytes) -> bytes:
-    """Return the end of a key range that begins at ``start`` and holds about MERGED_BYTES.
+def end_of_part(db: Readable, start: bytes, stop: bytes, size: int) -> bytes:
+    """Return the end of a key range that begins at ``start`` and holds about ``size`` bytes.
 
     The result is never greater than ``stop``.
     """
-    size = 0
     with open_cursor(db, fill_cache=False) as cursor:
         for key in walk(cursor, start, stop):
-            size += len(cursor.value())
-            if size >= MERGED_BYTES and key > start:
+            size -= len(key) + len(cursor.value())
+            if size <= 0 and key > start:
                 return key
     return stop

@@ -2,7 +2,8 @@
 
 New entries are written to the journal, which is a circular buffer.  Each flush of the database
 copies the entries that are still needed into LevelDB, after which that part of the journal can be
-reused.  The *boundary* is the last compacted entry; the log starts just after it.
+reused.  Older entries that a lagging follower needs are moved to ``held_log.py``.  The *boundary*
+is the last compacted entry; the log starts just after it.
 
 A write takes three steps, so that the reactor never blocks:
 
@@ -15,6 +16,7 @@ Each step handles batches in the order they were prepared.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator, Sequence
 
 from attrs import define, field
@@ -27,8 +29,9 @@ from uring.raft_node.raft.types import ConfState, Entry, HardState, Snapshot, Sn
 from uring.raft_node.store.database import Database
 from uring.raft_node.store.disk_thread import Job
 from uring.raft_node.store.failures import StoreDamaged
+from uring.raft_node.store.held_log import Block, HeldLog
 from uring.raft_node.store.journal import Extent, Journal, JournalRecord, Position
-from uring.raft_node.store.leveldb import LevelDB, open_cursor, walk
+from uring.raft_node.store.leveldb import LevelDB, open_cursor, read, walk
 from uring.raft_node.store.log_cache import EntryWindow
 from uring.raft_node.store.records import (
     CHECKPOINT,
@@ -60,9 +63,14 @@ class LogFlush:
     """The last index that can be compacted once the flush has finished."""
     _checkpoint: Checkpoint
     _extents: Sequence[Extent]
-    """The journal records whose entries must be copied into the database."""
+    """The journal records whose entries must be copied into the database or the held log."""
     _compacted: int
     """This flush deletes the log entries up to this index from the database."""
+    _held: int
+    """The log must keep the entries after this index."""
+    _moved: range
+    """The entries to copy into the held log."""
+    _blocks: list[Block] = field(factory=list, init=False)
 
     def write(self, db: LevelDB) -> None:
         """Write the entries and the checkpoint to ``db`` without syncing, from any thread.
@@ -71,21 +79,38 @@ class LogFlush:
         If a crash left the new entries on disk without the new checkpoint, the log would be
         unreadable after the restart.
         """
+        self._store.held.free()
+        if self._moved:
+            self._blocks = self._store.held.write(self._moved.start, self._entries_to_move(db))
         with db.write_batch(transaction=True) as batch:
-            for extent in self._extents:
-                entries = self._store.journal.load(extent).entries[: extent.end - extent.first]
-                for index, entry in enumerate(entries, extent.first):
-                    if index > self._checkpoint.boundary[0]:
-                        batch.put(entry_key(index), entry)
+            kept = range(self._checkpoint.boundary[0] + 1, self._checkpoint.last + 1)
+            for index, entry in self._in_journal(kept):
+                batch.put(entry_key(index), entry)
             stop = entry_key(self._compacted + 1)
             with open_cursor(db) as cursor:
                 for key in walk(cursor, ENTRY, stop):
                     batch.delete(key)
             batch.put(CHECKPOINT, encode(CHECKPOINT, self._checkpoint))
 
+    def _entries_to_move(self, db: LevelDB) -> Iterator[bytes]:
+        moved = self._moved
+        in_journal = min(moved.stop, self._extents[0].first) if self._extents else moved.stop
+        for index in range(moved.start, in_journal):
+            if (entry := read(db, entry_key(index))) is None:
+                raise StoreDamaged(f"log entry {index} is missing")
+            yield entry
+        yield from (entry for _, entry in self._in_journal(moved))
+
+    def _in_journal(self, indexes: range) -> Iterator[tuple[int, bytes]]:
+        for extent in self._extents:
+            if extent.end > indexes.start and extent.first < indexes.stop:
+                entries = self._store.journal.load(extent).entries[: extent.end - extent.first]
+                yield from (each for each in enumerate(entries, extent.first) if each[0] in indexes)
+
     def done(self) -> None:
         """Compact the log and free journal space.  Call this once the database has been flushed."""
-        self._store.flushed(self._checkpoint, self._boundary)
+        self._store.held.add(self._blocks)
+        self._store.flushed(self._checkpoint, self._boundary, self._held)
 
 
 @define(eq=False)
@@ -94,6 +119,7 @@ class LogStore:
 
     database: Database
     journal: Journal
+    held: HeldLog
     _window_bytes: int = WINDOW_BYTES
     _snapshot: Callable[[], Snapshot] = field(default=Snapshot, init=False)
     """A callable that returns the newest snapshot; set by :meth:`use_state`."""
@@ -146,6 +172,7 @@ class LogStore:
         self._boundary = self._stored_boundary = checkpoint.boundary
         self._stored = self._next_last = checkpoint.last
         self._window.reset(checkpoint.last + 1)
+        self.held.clear()
 
     def _check_stored(self) -> None:
         expected = self._boundary[0]
@@ -238,7 +265,11 @@ class LogStore:
         """Read and verify consecutive entries from disk."""
         while low < high:
             with self.database.health:
-                found = self.journal.read(low) or (self.database.get(entry_key(low)),)
+                found = (
+                    self.journal.read(low)
+                    or self.held.read(low)
+                    or (self.database.get(entry_key(low)),)
+                )
                 entries = [_decode(*each) for each in enumerate(found[: high - low], low)]
             yield from entries
             low += len(entries)
@@ -285,38 +316,48 @@ class LogStore:
             self._stored = min(self._stored, entries[0].index - 1)
             self._window.extend(entries)
 
-    def flush(self, boundary: int, stored: int) -> LogFlush:
+    def flush(self, boundary: int, stored: int, held: int = sys.maxsize) -> LogFlush:
         """Prepare the part of a database flush that concerns the Raft log.
 
         ``boundary`` is the last index that may be compacted.  ``stored`` is the index after which
         entries are copied from the journal into the database.  Entries up to ``stored`` will not
-        survive a restart, so they must already be applied to the state.  Raises :exc:`StoreFailed`
-        on a disk error.
+        survive a restart, so they must already be applied to the state.  Those after ``held`` stay
+        readable until then, even if the journal is overwritten.  Raises :exc:`StoreFailed` on a
+        disk error.
         """
         last = self.last_index()
-        is_new = stored > self._stored_boundary[0]
-        place = (stored, self.term(stored)) if is_new else self._stored_boundary
-        extents = self.journal.extents(max(self._stored, place[0]) + 1, last + 1)
-        self._stored = last
-        checkpoint = Checkpoint(self.journal.position, self.hard_state, place, last)
         # Deletion lags one flush behind compaction, because readers can still ask for the entries
         # that this flush compacts until it has finished.
         compacted = self._stored_boundary[0]
-        return LogFlush(self, boundary, checkpoint, [replace(each) for each in extents], compacted)
+        place = (stored, self.term(stored)) if stored > compacted else self._stored_boundary
+        # The entry at ``held`` is needed for its term.  Entries up to ``compacted`` are either held
+        # already, or in a part of the journal that can be overwritten at any time.
+        moved = range(max(held, compacted + 1), place[0] + 1)
+        first = max(self._stored + 1, min(moved.start, place[0] + 1))
+        extents = [replace(each) for each in self.journal.extents(first, last + 1)]
+        self._stored = last
+        checkpoint = Checkpoint(self.journal.position, self.hard_state, place, last)
+        return LogFlush(self, min(boundary, held), checkpoint, extents, compacted, held, moved)
 
-    def flushed(self, checkpoint: Checkpoint, boundary: int) -> None:
+    def flushed(self, checkpoint: Checkpoint, boundary: int, held: int) -> None:
         """After a flush, compact the log up to ``boundary`` and let the journal space be reused."""
         self.journal.release(checkpoint.position)
         self.journal.forget(boundary)
+        self.held.forget(held - 1)
         self._stored_boundary = checkpoint.boundary
         self._move_boundary()
 
     def _move_boundary(self) -> None:
-        """Advance the start of the log to the oldest entry still in the journal or the database."""
+        """Advance the start of the log to the oldest entry that is still readable."""
         boundary = self._stored_boundary
         oldest = self.journal.oldest
         if oldest is not None and oldest.first <= boundary[0]:
             boundary = (oldest.first - 1, oldest.term_before)
+        held = self.held.indexes
+        if held and held.start <= boundary[0]:
+            if held.start <= self._boundary[0] + 1:
+                return
+            boundary = (held.start, self.term(held.start))
         if boundary[0] > self._boundary[0]:
             self._boundary = boundary
             self._window.trim(boundary[0])
@@ -351,9 +392,14 @@ class LogStore:
 
     @property
     def kept_bytes(self) -> int:
-        """The approximate size of the entries in the journal and in the database."""
-        extents = self.journal.extents(self.first_index(), self.last_index() + 1)
-        return sum(extent.size for extent in extents) + self.database.size(ENTRY, ENTRY_END)
+        """The approximate size of all entries that the log keeps."""
+        return self.size_after(self._boundary[0]) + self.database.size(ENTRY, ENTRY_END)
+
+    def size_after(self, index: int) -> int:
+        """Return the approximate size of the entries after ``index``, without the database's."""
+        first = max(index + 1, self.held.indexes.stop)
+        extents = self.journal.extents(first, self.last_index() + 1)
+        return self.held.size_after(index) + sum(extent.size for extent in extents)
 
     def forget_recent(self) -> None:
         """Evict all cached entries except the newest, whose term the next append looks up."""

@@ -20,7 +20,7 @@ FILES_MAX = 64
 soonest."""
 LARGE_BYTES = 4 << 20
 """The size in bytes from which a file has priority for being held open.  The files that LevelDB's
-flushes write are this large, whereas those from its compactions are smaller."""
+flushes write are this large, whereas on a small disk, those from its compactions are smaller."""
 
 
 @define(eq=False)

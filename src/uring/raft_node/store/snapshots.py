@@ -11,23 +11,23 @@ The new database has no value log, and the previous one, ``db.old``, is deleted 
 
 from __future__ import annotations
 
-import hashlib
-import heapq
 import shutil
 import struct
-from collections.abc import Iterator, Mapping
-from itertools import chain
+from bisect import bisect_left
+from collections.abc import Mapping
+from operator import lt
 from pathlib import Path
 
 from attrs import define, field, frozen
 
 from uring.raft_node.raft.types import SnapshotMeta
+from uring.raft_node.store.background_hash import BackgroundHash
 from uring.raft_node.store.failures import Health, StoreDamaged
 from uring.raft_node.store.identity import Identity
-from uring.raft_node.store.leveldb import LevelDB, flush, open_cursor, open_database, read, walk
+from uring.raft_node.store.leveldb import Cursor, LevelDB, flush, open_cursor, open_database, read
 from uring.raft_node.store.leveldb_binding import plyvel
-from uring.raft_node.store.overlay import Item
 from uring.raft_node.store.records import (
+    APPENDED_END,
     CHECKPOINT,
     COVERED,
     DATA,
@@ -42,7 +42,7 @@ from uring.raft_node.store.records import (
     encode,
     load,
 )
-from uring.raft_node.store.value_log import resolve
+from uring.raft_node.store.value_log import Files, resolve
 from uring.raft_node.store.view import StateView
 from uring.utils.system.durable_files import sync_directory
 from uring.utils.system.file_checks import exists
@@ -71,19 +71,44 @@ class SnapshotRejected(Exception):
 class _Tally:
     count: int = 0
     length: int = 0
-    _hash: hashlib._Hash = field(factory=hashlib.sha256, init=False)
+    _hash: BackgroundHash = field(factory=BackgroundHash, init=False)
 
     def add(self, records: bytes, count: int) -> None:
-        """Count and hash ``records``, which is the concatenation of ``count`` records.
-
-        Records are hashed in bulk, because each call to the hash can release the GIL.
-        """
+        """Count and hash ``records``, which is the concatenation of ``count`` records."""
         self.count += count
         self.length += len(records)
         self._hash.update(records)
 
     def summary(self) -> SnapshotSummary:
         return SnapshotSummary(self.count, self.length, self._hash.digest())
+
+
+@define(eq=False)
+class _Chunk:
+    """A chunk that is being built."""
+
+    room: int
+    """The bytes that can still be added.  It is negative once a record did not fit."""
+    parts: list[bytes] = field(factory=list, init=False)
+    """The lengths, the key and the value of each record."""
+
+    def add(self, key: bytes, value: bytes) -> None:
+        self.room -= _LENGTHS.size + len(key) + len(value)
+        if self.room >= 0 or not self.parts:
+            self.parts += _LENGTHS.pack(len(key), len(value)), key, value
+
+    def copy(self, cursor: Cursor, files: Files, start: bytes, stop: bytes) -> None:
+        """Add the stored records with ``start <= key < stop``, while they fit."""
+        if start >= stop or self.room < 0:
+            return
+        cursor.seek(start)
+        while cursor.valid() and (key := cursor.key()) < stop:
+            value = cursor.value()
+            # Only append-only keys can point into the value log.
+            self.add(key, resolve(files, key, value) if key < APPENDED_END else value)
+            if self.room < 0:
+                return
+            cursor.next()
 
 
 @define(eq=False)
@@ -142,40 +167,35 @@ class SnapshotReader(StateView):
             _, following = self._collect(self._frontier, max_bytes)
 
     def _collect(self, start: bytes, max_bytes: int) -> tuple[bytes, bytes | None]:
-        records: list[bytes] = []
-        size = 0
-        new = 0
-        following = start
-        is_last = True
-        for key, value in self._items(start):
-            size += _LENGTHS.size + len(key) + len(value)
-            if records and size > max_bytes:
-                is_last = False
-                break
-            records.append(_LENGTHS.pack(len(key), len(value)) + key + value)
-            following = key + b"\x00"
-            new += key >= self._frontier
-        if new:
-            self._tally.add(b"".join(records[-new:]), new)
+        chunk = self._fill(start, max_bytes)
+        data = b"".join(chunk.parts)
+        keys = chunk.parts[1::3]
+        following = keys[-1] + b"\x00" if keys else start
+        # A chunk that is read again must not be counted again.
+        known = bisect_left(keys, self._frontier)
+        if known < len(keys):
+            self._tally.add(
+                b"".join(chunk.parts[3 * known :]) if known else data, len(keys) - known
+            )
             self._frontier = following
-        return b"".join(records), None if is_last else following
+        return data, following if chunk.room < 0 else None
 
-    def _items(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the records from ``start`` on.
-
-        The view's locks are held until the iterator is exhausted or dropped.
-        """
-        replaced = self._replaced.items()
-        added = [(key, value) for key, value in replaced if key >= start and value is not None]
-        return heapq.merge(added, self._stored(start)) if added else self._stored(start)
-
-    def _stored(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        skipped, end = self._skipped
+    def _fill(self, start: bytes, max_bytes: int) -> _Chunk:
+        # Each exception is a key range that is not copied, and the value that replaces it, if any.
+        exceptions: list[tuple[bytes, bytes, bytes | None]] = [
+            (*self._skipped, None),
+            *((key, key + b"\x00", value) for key, value in self._replaced.items()),
+            (SNAPSHOT_END, SNAPSHOT_END, None),
+        ]
+        chunk = _Chunk(max_bytes)
+        position = start
         with self._reading() as source, open_cursor(source.db, fill_cache=False) as cursor:
-            before = walk(cursor, start, skipped)
-            for key in chain(before, walk(cursor, max(start, end), SNAPSHOT_END)):
-                if key not in self._replaced:
-                    yield key, resolve(source.files, key, cursor.value())
+            for begin, end, value in sorted(exceptions, key=lambda each: each[0]):
+                chunk.copy(cursor, source.files, position, begin)
+                if value is not None and begin >= start and chunk.room >= 0:
+                    chunk.add(begin, value)
+                position = max(position, end)
+        return chunk
 
     def summary(self) -> SnapshotSummary:
         """Return the snapshot's record count, size and digest.
@@ -193,6 +213,8 @@ class SnapshotWriter:
 
     _directory: Path
     _health: Health
+    _is_hashed: bool = True
+    """False if the caller verifies the chunks itself, so that a second hash would add nothing."""
     place: tuple[int, int] = field(default=(0, 0), init=False)
     """The snapshot's index and term.  Set by :meth:`finish`."""
     finished: bool = field(default=False, init=False)
@@ -200,8 +222,8 @@ class SnapshotWriter:
     """The database in ``db.new/``, or None until the first chunk is written."""
     _tally: _Tally = field(factory=_Tally, init=False)
     _last: bytes = field(default=b"", init=False)
-    _accepted: list[Item] = field(factory=list, init=False)
-    """The keys and values that :meth:`accept` has buffered, but that are not in the
+    _accepted: list[tuple[list[bytes], list[bytes]]] = field(factory=list, init=False)
+    """The keys and values of the chunks that :meth:`accept` has buffered, but that are not in the
     database yet."""
 
     @property
@@ -219,33 +241,36 @@ class SnapshotWriter:
 
         Raises :exc:`SnapshotRejected` if the chunk is truncated or its keys are out of order.
         """
-        items = split_chunk(chunk)
-        for key, _ in items:
-            if not max(self._last, SNAPSHOT_START) <= key < SNAPSHOT_END or key == self._last:
-                raise SnapshotRejected(f"key {key[:40]!r} is out of order")
-            self._last = key
-        self._tally.add(chunk, len(items))
-        self._accepted += items
+        keys, values = split_chunk(chunk)
+        if not keys:
+            return
+        is_sorted = all(map(lt, (self._last, *keys), (*keys, SNAPSHOT_END), strict=True))
+        if keys[0] < SNAPSHOT_START or not is_sorted:
+            raise SnapshotRejected(f"the keys from {keys[0][:40]!r} on are out of order")
+        self._last = keys[-1]
+        if self._is_hashed:
+            self._tally.add(chunk, len(keys))
+        self._accepted.append((keys, values))
 
     def write_accepted(self) -> None:
         """Write the buffered chunks to ``db.new/``.  Raises :exc:`StoreFailed` on a disk error."""
-        if self._accepted:
+        for keys, values in self._accepted:
             with self._health, self._open().write_batch(transaction=True) as batch:
-                for key, value in self._accepted:
+                for key, value in zip(keys, values, strict=True):
                     batch.put(key, value)
-            self._accepted = []
+        self._accepted = []
 
-    def finish(self, expected: SnapshotSummary, meta: SnapshotMeta) -> None:
+    def finish(self, expected: SnapshotSummary | None, meta: SnapshotMeta) -> None:
         """Verify the received snapshot against ``expected`` and ``meta``, and make it durable.
 
-        If the snapshot does not match, remove it and raise :exc:`SnapshotRejected`.  Raises
-        :exc:`StoreFailed` on a disk error.
+        Only a writer that does not hash takes None.  If the snapshot does not match, remove it and
+        raise :exc:`SnapshotRejected`.  Raises :exc:`StoreFailed` on a disk error.
         """
         self.write_accepted()
         with self._health:
             covered = load(self._open(), COVERED, Covered) or Covered()
             self.place = covered.index, covered.term
-        if self._tally.summary() != expected:
+        if self._is_hashed and self._tally.summary() != expected:
             self.abort()
             raise SnapshotRejected("the snapshot received is not the one that was sent")
         if self.place != (meta.index, meta.term):
@@ -283,22 +308,22 @@ class SnapshotWriter:
         return self._db
 
 
-def split_chunk(chunk: bytes) -> list[Item]:
-    """Return the key and the value of every record of a chunk."""
-    found = []
-    start = 0
-    while start < len(chunk):
-        key_start = start + _LENGTHS.size
-        if key_start > len(chunk):
-            raise SnapshotRejected("a chunk ends inside a record")
-        key_length, value_length = _LENGTHS.unpack_from(chunk, start)
+def split_chunk(chunk: bytes) -> tuple[list[bytes], list[bytes]]:
+    """Return the keys and the values of a chunk's records."""
+    keys = []
+    values = []
+    size = len(chunk)
+    end = 0
+    while end + _LENGTHS.size <= size:
+        key_length, value_length = _LENGTHS.unpack_from(chunk, end)
+        key_start = end + _LENGTHS.size
         value_start = key_start + key_length
         end = value_start + value_length
-        if end > len(chunk):
-            raise SnapshotRejected("a chunk ends inside a record")
-        found.append((chunk[key_start:value_start], chunk[value_start:end]))
-        start = end
-    return found
+        keys.append(chunk[key_start:value_start])
+        values.append(chunk[value_start:end])
+    if end != size:
+        raise SnapshotRejected("a chunk ends inside a record")
+    return keys, values
 
 
 def complete(

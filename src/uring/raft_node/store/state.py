@@ -8,6 +8,7 @@ is that of the last flush, and the node reapplies the later entries from the Raf
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import filterfalse
@@ -25,6 +26,7 @@ from uring.raft_node.store.log import STORED_BYTES, LogStore
 from uring.raft_node.store.open_files import HeldFiles
 from uring.raft_node.store.overlay import Item
 from uring.raft_node.store.pending import PENDING_BYTES, Generation, Pending
+from uring.raft_node.store.quick_flush import QuickFlusher
 from uring.raft_node.store.records import (
     COVERED,
     DATA,
@@ -90,7 +92,8 @@ class StateStore:
     _writer: DatabaseWriter = field(init=False)
 
     def __attrs_post_init__(self) -> None:
-        self._writer = DatabaseWriter(self.database, HeldFiles(self._directory / DATABASE))
+        path = self._directory / DATABASE
+        self._writer = DatabaseWriter(self.database, HeldFiles(path), QuickFlusher(path))
 
     @property
     def db(self) -> LevelDB:
@@ -321,8 +324,13 @@ class StateStore:
             yield Job(write)
 
     def free_files(self) -> Job:
-        """Return a job that frees the disk space of files that LevelDB's compactions deleted."""
-        return Job(self._writer.free_files)
+        """Return a job that frees the disk space of files that are no longer needed."""
+
+        def write() -> None:
+            self.log.held.free()
+            self._writer.free_files()
+
+        return Job(write)
 
     def _forget_written(self) -> None:
         # Hold the ``gate`` lock, because a disk thread clears the pending changes when it installs
@@ -332,7 +340,7 @@ class StateStore:
 
     # -- durability ----------------------------------------------------------------------------
 
-    def sync(self, boundary: int = 0, stored: int | None = None) -> Job:
+    def sync(self, boundary: int = 0, stored: int | None = None, held: int = sys.maxsize) -> Job:
         """Return a job that makes the current state durable and compacts the log.
 
         See :meth:`LogStore.flush` for the arguments.  The job can block on a LevelDB compaction, so
@@ -346,7 +354,7 @@ class StateStore:
         if max(boundary, stored) > self.applied_index:
             raise ValueError(f"the state is at {self.applied_index}")
         written = self.write()
-        log = self.log.flush(boundary, stored)
+        log = self.log.flush(boundary, stored, held)
         self._is_syncing = True
         index = self.applied_index
         installations = self._installations
@@ -408,9 +416,9 @@ class StateStore:
             else:
                 view.hold()
 
-    def snapshot_writer(self) -> SnapshotWriter:
+    def snapshot_writer(self, is_hashed: bool = True) -> SnapshotWriter:
         """Return a writer for an incoming snapshot.  It overwrites any partly received snapshot."""
-        return SnapshotWriter(self._directory, self.health)
+        return SnapshotWriter(self._directory, self.health, is_hashed)
 
     def install(self, writer: SnapshotWriter, identity: Identity) -> Job:
         """Return a job that replaces the state with a received snapshot and empties the log.
@@ -441,6 +449,7 @@ class StateStore:
             self._writer.reopen(self._directory / DATABASE)
             self.load()
         with self.health:
+            self.database.note_flush()
             remove_leftovers(self._directory)
 
     # -- closing ---------------------------------------------------------------------------------

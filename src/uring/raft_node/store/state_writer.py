@@ -12,9 +12,17 @@ from attrs import define, field
 
 from uring.raft_node.store.database import Database
 from uring.raft_node.store.fixed_files import FixedFiles
-from uring.raft_node.store.leveldb import LevelDB, end_of_part, flush, open_cursor, open_database
+from uring.raft_node.store.leveldb import (
+    MERGED_TABLES,
+    LevelDB,
+    end_of_part,
+    flush,
+    open_cursor,
+    open_database,
+)
 from uring.raft_node.store.open_files import HeldFiles
 from uring.raft_node.store.pending import Generation
+from uring.raft_node.store.quick_flush import QuickFlusher
 from uring.raft_node.store.records import COVERED, DATA, DATA_END, encode
 from uring.raft_node.store.state_cache import RECORD_OVERHEAD, size_of
 from uring.raft_node.store.tombstones import Gaps
@@ -32,6 +40,7 @@ class DatabaseWriter:
 
     _database: Database
     _held: HeldFiles
+    _flusher: QuickFlusher
     _deleted: bytes = field(default=b"", init=False)
     """All append-only keys before this key have been deleted by :meth:`delete`."""
     _flushing: threading.Lock = field(factory=threading.Lock, init=False)
@@ -81,7 +90,8 @@ class DatabaseWriter:
     def merge(self, start: bytes) -> bytes:
         """Compact a limited key range beginning at ``start``, and return where the range ends."""
         with self._flushing, self._database.health:
-            stop = end_of_part(self._database.db, start, DATA_END)
+            size = MERGED_TABLES * self._database.table_bytes
+            stop = end_of_part(self._database.db, start, DATA_END, size)
             self._flush(lambda db: db.compact_range(start=start, stop=stop))
         return stop
 
@@ -119,7 +129,11 @@ class DatabaseWriter:
         # Prepare again, in case write() made LevelDB flush on its own.  Once a flush has started,
         # other threads go back to appending values without syncing them.
         self._prepare_values()
-        flush(db)
+        if self._database.is_large:
+            self._flusher.flush(db, lambda: values.may_flush_by_itself)
+        else:
+            flush(db)
+        self._database.note_flush()
         if self._database.fixed_files is not None:
             self._database.fixed_files.note_flush()
 
@@ -148,6 +162,7 @@ class DatabaseWriter:
         database = self._database
         database.wait_for_seek()
         with self._flushing:
+            self._flusher.wait()
             self._held.close()
             with self._writing, database.view_gate, database.gate:
                 database.close()

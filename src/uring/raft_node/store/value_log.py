@@ -154,6 +154,11 @@ class ValueLog:
         unsynced = self.files[-1].size - self.files[-1].synced
         return self._unflushed > UNFLUSHED_BYTES or unsynced > 2 * UNFLUSHED_BYTES
 
+    @property
+    def may_flush_by_itself(self) -> bool:
+        """Whether so much is unflushed that LevelDB's memtable may be full, or soon will be."""
+        return self._unflushed > UNFLUSHED_BYTES * 3 // 2
+
     def store(self, values: Mapping[bytes, Value], size: int) -> Iterable[tuple[bytes, bytes]]:
         """Store values of append-only keys, and return the items to write to LevelDB for them.
 
@@ -164,9 +169,7 @@ class ValueLog:
             # A new write-ahead log shows that LevelDB has started the flush, so the flush cannot
             # include this batch.
             self._logs = None
-        # With more unflushed bytes than this, LevelDB may soon flush on its own.
-        last_resort = UNFLUSHED_BYTES * 3 // 2
-        may_be_flushed = self._logs is not None or self._unflushed > last_resort
+        may_be_flushed = self._logs is not None or self.may_flush_by_itself
         stored: list[tuple[bytes, bytes]] = []
         if may_be_flushed and (inline := sum(map(len, values.values()))) <= INLINE_BYTES:
             size += inline
@@ -176,7 +179,7 @@ class ValueLog:
             if may_be_flushed:
                 self.sync()
         self._unflushed += size + len(values) * RECORD_OVERHEAD
-        if self._unflushed > last_resort:
+        if self.may_flush_by_itself:
             self.sync()
         return stored
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from operator import itemgetter
 
 from attrs import define, field
 
@@ -26,6 +27,8 @@ class StateView:
     _write_pending: Callable[[], None]
     """A function that writes to LevelDB the changes that were pending when the view was created.
     Whichever thread writes those changes then calls :meth:`hold`."""
+    is_wanted: Callable[[], bool] = field(default=lambda: True, init=False)
+    """Once this returns False, reads raise :exc:`RuntimeError`.  That ends a long iteration."""
     _source: Source | None = field(default=None, init=False)
     _release: Callable[[], object] = field(default=lambda: None, init=False)
     _is_closed: bool = field(default=False, init=False)
@@ -53,10 +56,12 @@ class StateView:
     def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:
         """Like :meth:`iterate`, but yield only the keys and do not read the values."""
         items = iterate_state(self._reading, *range_of(prefix, start, stop), with_values=False)
-        return (key for key, _ in items)
+        return map(itemgetter(0), items)
 
     @contextmanager
     def _reading(self) -> Iterator[Source]:
+        if not self.is_wanted():
+            raise RuntimeError("its reader has left")
         if self._source is None:
             self._write_pending()
         with self._in_use, self._database.view_gate, self._database.health:

@@ -22,7 +22,7 @@ from uring.raft_node.peers.address import parse
 from uring.raft_node.raft.types import ConfState, SnapshotMeta
 from uring.raft_node.store.directory import JOURNAL, LOCK, DataDirectory, open_directory
 from uring.raft_node.store.failures import DirectoryError, DirectoryInUse, StoreFailed
-from uring.raft_node.store.snapshots import DATABASE, SnapshotRejected, SnapshotSummary
+from uring.raft_node.store.snapshots import DATABASE, SnapshotRejected
 from uring.server.recovery import admin_token, new_cluster
 from uring.server.recovery.data_replacement import MARKER, REPLACED, STAGING, replace_data
 from uring.server.run_as_owner import as_owner
@@ -173,16 +173,13 @@ def _install(
 
     Raises BackupDamaged if the file is corrupt, or SnapshotRejected if the store refuses its data.
     """
-    writer = directory.state.snapshot_writer()
+    # The file's checksum, which the reader verifies, covers all records.
+    writer = directory.state.snapshot_writer(is_hashed=False)
     try:
         for chunk in backup.chunks():
             writer.write(chunk)
             progress(len(chunk))
-        assert backup.summary is not None
-        digest = bytes.fromhex(backup.summary.sha256)
-        summary = SnapshotSummary(backup.summary.records, backup.summary.bytes, digest)
-        meta = SnapshotMeta(backup.manifest.index, backup.manifest.term, ConfState())
-        writer.finish(summary, meta)
+        writer.finish(None, SnapshotMeta(backup.manifest.index, backup.manifest.term, ConfState()))
     except BaseException:
         writer.abort()
         raise

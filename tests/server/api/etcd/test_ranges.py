@@ -31,7 +31,7 @@ class PagesTests(SynchronousTestCase):
         return m.RangeResponse(**self.do(large.read(lambda: True)).fields)
 
     def test_all_pages_are_read_at_one_revision(self):
-        large = self.do(ranges.read_range(self.engine, ALL))
+        large = self.do(ranges.read_range(self.engine, ALL, lambda: True))
         self.do(write(self.engine, put("k39", "new"), put("k40", "new")))
         found = self.read(large)
         self.assertEqual((found.header.revision, found.count, found.more), (41, 40, False))
@@ -39,13 +39,15 @@ class PagesTests(SynchronousTestCase):
 
     def test_the_limit_applies_across_pages(self):
         large = self.do(
-            ranges.read_range(self.engine, m.RangeRequest(key=b"k", range_end=b"l", limit=33))
+            ranges.read_range(
+                self.engine, m.RangeRequest(key=b"k", range_end=b"l", limit=33), lambda: True
+            )
         )
         found = self.read(large)
         self.assertEqual((len([*found.kvs]), found.count, found.more), (33, 40, True))
 
     def test_a_read_restarts_after_a_compaction(self):
-        large = self.do(ranges.read_range(self.engine, ALL))
+        large = self.do(ranges.read_range(self.engine, ALL, lambda: True))
         self.do(write(self.engine, put("k40", "new"), Compact(42)))
         found = self.read(large)
         self.assertEqual((found.header.revision, found.count), (42, 41))
@@ -75,6 +77,26 @@ class LargeRangeTests(EtcdTestCase):
             self.assertEqual(await client.ended(stream), (0, ""))
             (found,) = client.messages(stream, m.RangeResponse)
             self.assertEqual((len(found.kvs), found.count, found.more), (10, 10, False))
+
+    async def test_a_count_is_no_longer_wanted_once_its_call_is_cancelled(self):
+        asked = []
+        query = FakeEngine.query
+
+        def hold(engine, queries, done, stale=False, check=None, is_wanted=None):
+            if queries[0].end:
+                asked.append(is_wanted)
+            else:
+                query(engine, queries, done, stale, check)
+
+        self.patch(FakeEngine, "query", hold)
+        client = await self.grpc()
+        stream = client.open("KV/Range")
+        client.send(stream, m.RangeRequest(key=b"k", range_end=b"l", limit=1), END_STREAM)
+        await client.call("KV/Range", m.RangeRequest(key=b"a"), m.RangeResponse)
+        self.assertTrue(asked[0]())
+        client.write(frame(Kind.RST_STREAM, 0, stream, NUMBER.pack(8)))
+        await client.call("KV/Range", m.RangeRequest(key=b"a"), m.RangeResponse)
+        self.assertFalse(asked[0]())
 
     async def test_an_oversized_json_response_is_rejected(self):
         await self.fill()

@@ -61,7 +61,12 @@ async def respond(
             await _catch_up(login, request.password if method.call is None else token, method)
             if method.call is None:
                 return login.authenticate(request)
-            return await method.call(_engine(login, token, method), request)
+            engine = _engine(login, token, method)
+            if method.scans:
+                return await method.call(
+                    engine, request, lambda: is_waiting(clock.seconds() - began)
+                )
+            return await method.call(engine, request)
         except CancelledError:
             raise  # the client has disconnected
         except NoLeader as error:

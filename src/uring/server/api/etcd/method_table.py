@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeAlias
+from typing import TypeAlias
 
 from attrs import frozen
 from google.protobuf.message import Message
@@ -18,7 +18,7 @@ from uring.server.api.etcd.maintenance import SnapshotStream
 from uring.server.api.etcd.streams import Receiver, Stream
 from uring.server.api.etcd.watch import WatchStream
 
-Call: TypeAlias = Callable[[Engine, Any], Awaitable[Message | LargeResponse | ranges.LargeRange]]
+Call: TypeAlias = Callable[..., Awaitable[Message | LargeResponse | ranges.LargeRange]]
 
 
 @frozen
@@ -36,6 +36,9 @@ class Method:
     waits: bool = False
     """Whether the call can block on other clients, as Lock does.  Such a call is cancelled when its
     own client disconnects."""
+    scans: bool = False
+    """Whether the call can read for a long time.  ``call`` then takes a third argument: a function
+    that returns whether the client still waits."""
     changes_members: bool = False
     """Whether the call changes the cluster's membership and then returns the member list.  Such a
     call isn't retried after a "no leader" error, because the change may already have happened."""
@@ -48,7 +51,7 @@ class Method:
 
 
 METHODS = (
-    Method("KV/Range", "kv/range", m.RangeRequest, ranges.read_range),
+    Method("KV/Range", "kv/range", m.RangeRequest, ranges.read_range, scans=True),
     Method("KV/Put", "kv/put", m.PutRequest, kv.put),
     Method("KV/DeleteRange", "kv/deleterange", m.DeleteRangeRequest, kv.delete_range),
     Method("KV/Txn", "kv/txn", m.TxnRequest, kv.transact),

@@ -7,7 +7,6 @@ it is sent.  To bound memory usage, large ranges are processed one at a time.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
 from contextlib import AsyncExitStack
 
 from attrs import define
@@ -16,6 +15,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import CancelledError
 
 from uring.core.auth.permissions import ADMIN
+from uring.core.engine.callbacks import IsWanted
 from uring.core.engine.interface import Engine
 from uring.core.engine.request_lock import RequestLock
 from uring.core.engine.requests import read
@@ -41,17 +41,19 @@ specific revision is never retried."""
 _LOCK = "the large ranges of etcd's clients"
 
 
-async def read_range(engine: Engine, request: RangeRequest) -> Message | LargeResponse | LargeRange:
+async def read_range(
+    engine: Engine, request: RangeRequest, is_wanted: IsWanted
+) -> Message | LargeResponse | LargeRange:
     query = to_range(request)
     if query.key[:1] == SYSTEM:
         engine.require(ADMIN)
     # A sorted or filtered range can't be read in pages, so read all of its keys at once.
     if query.sort or any(query.create) or any(query.mod):
-        (result,) = await read(engine, query, stale=request.serializable)
+        (result,) = await read(engine, query, stale=request.serializable, is_wanted=is_wanted)
         check_size(result, query)
     else:
         query = replace(query, size=SMALL_BYTES, count_all=query.limit > 0)
-        (result,) = await read(engine, query, stale=request.serializable)
+        (result,) = await read(engine, query, stale=request.serializable, is_wanted=is_wanted)
         if result.more and len(result.items) != query.limit:
             return LargeRange(engine, query, request.serializable, result)
     return range_response(result, header(engine, None if query.revision else result.revision))
@@ -68,7 +70,7 @@ class LargeRange:
     """The range's first page, if it has been read.  A caller can set this to None to free memory
     while it waits to send the range.  :meth:`read` then reads the first page again."""
 
-    async def read(self, is_wanted: Callable[[], bool]) -> LargeResponse:
+    async def read(self, is_wanted: IsWanted) -> LargeResponse:
         """Read all pages and return the response.
 
         Raises CancelledError if ``is_wanted`` returns False, EtcdError if the range is too large
@@ -81,7 +83,7 @@ class LargeRange:
                 continue
         return await self._read_pages(is_wanted)
 
-    async def _read_pages(self, is_wanted: Callable[[], bool]) -> LargeResponse:
+    async def _read_pages(self, is_wanted: IsWanted) -> LargeResponse:
         query = self.query
         page = self.first
         self.first = None
@@ -121,8 +123,10 @@ class LargeRange:
         }
         return LargeResponse(RangeResponse, fields)
 
-    async def _read_page(self, query: Range, is_wanted: Callable[[], bool]) -> RangeResult:
+    async def _read_page(self, query: Range, is_wanted: IsWanted) -> RangeResult:
         if not is_wanted():
             raise CancelledError
-        page: RangeResult = (await read(self.engine, query, stale=self.is_stale))[0]
+        page: RangeResult = (
+            await read(self.engine, query, stale=self.is_stale, is_wanted=is_wanted)
+        )[0]
         return page
