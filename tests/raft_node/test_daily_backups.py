@@ -29,7 +29,8 @@ class DailyBackupTests(PeriodicTestCase):
 
     def leave_room_for(self, files):
         def disk_usage(path):
-            return SimpleNamespace(free=(1 << 30) * (len(list(path.glob("uring-*"))) < files))
+            has_room = len(list(path.glob("uring-*"))) < files
+            return SimpleNamespace(total=1 << 40, free=(1 << 30) * has_room)
 
         self.reserve = 1
         self.patch(shutil, "disk_usage", disk_usage)

@@ -130,7 +130,7 @@ class UnlockTests(PeerTestCase):
     def test_a_failure_after_the_release_has_an_unknown_outcome(self):
         self.attach("note")
         self.lag()
-        self.patch(FakeEngine, "query", lambda _, queries, done, stale: done([NoLeader("none")]))
+        self.patch(FakeEngine, "query", lambda _, queries, done, *rest: done([NoLeader("none")]))
         reply = self.ask("Unlock", name="jobs", lease=LEASE, token=self.token)
         self.assertEqual(reply, (504, "outcome_unknown"))
 

@@ -196,7 +196,9 @@ class MoveTests(WorkTestCase):
 
     def test_a_resume_waits_until_the_node_has_caught_up(self):
         asked = []
-        self.patch(type(self.engine), "query", lambda _, queries, done, stale: asked.append(stale))
+        self.patch(
+            type(self.engine), "query", lambda _, queries, done, stale, *rest: asked.append(stale)
+        )
         worker = self.connect(1)
         worker.send("Join", rid=JOIN, lease=1, token=self.first.joined["token"], **self.place)
         self.assertEqual((asked, worker.take()), ([False], []))

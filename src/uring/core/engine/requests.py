@@ -28,7 +28,7 @@ async def read(
 ) -> Sequence[Any]:
     """Run ``queries`` at a single revision, and return their results or raise the first error."""
     answers: Deferred[Sequence[Any]] = Deferred()
-    engine.query(queries, partial(_answer, answers), stale, is_wanted=is_wanted)
+    engine.query(queries, partial(_answer, answers), stale, None, is_wanted)
     return await answers
 
 
