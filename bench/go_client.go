@@ -4,7 +4,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
@@ -24,7 +23,6 @@ import (
 )
 
 var (
-	endpoints   = flag.String("endpoints", "127.0.0.1:2379", "addresses of etcd's API")
 	sockets     = flag.String("websockets", "", "addresses of uring's own API, for the watchers")
 	callers     = flag.Int("callers", 64, "callers or watchers")
 	connections = flag.Int("connections", 8, "")
@@ -38,39 +36,7 @@ var (
 	ctx         = context.Background()
 )
 
-type figures map[string]float64
-
-func must[T any](result T, err error) T {
-	if err != nil {
-		log.Fatal(err)
-	}
-	return result
-}
-
-// connect returns clients, each of which uses one of the nodes.
-func connect(count int) []*clientv3.Client {
-	addresses := strings.Split(*endpoints, ",")
-	clients := make([]*clientv3.Client, count)
-	for i := range clients {
-		config := clientv3.Config{Endpoints: []string{addresses[i%len(addresses)]}}
-		clients[i] = must(clientv3.New(config))
-	}
-	return clients
-}
-
 func key(number int) string { return fmt.Sprintf("%s%010d", *prefix, number) }
-
-func inParallel(count int, work func(int)) {
-	var group sync.WaitGroup
-	for i := 0; i < count; i++ {
-		group.Add(1)
-		go func(i int) {
-			defer group.Done()
-			work(i)
-		}(i)
-	}
-	group.Wait()
-}
 
 // withDeadline makes a call as programs do.  The time that is left goes into a header, which
 // therefore differs from call to call.
@@ -289,10 +255,8 @@ func fleet() figures {
 }
 
 func main() {
-	flag.Parse()
-	loads := map[string]func() figures{
+	run(map[string]func() figures{
 		"put": put, "get": get, "txn": txn, "watch": watch, "fill": fill, "resume": resume,
 		"pages": pages, "fleet": fleet,
-	}
-	must(0, json.NewEncoder(os.Stdout).Encode(loads[flag.Arg(0)]()))
+	})
 }

@@ -18,6 +18,7 @@ from bench.workloads import Figures, Settings
 
 CHANGES = 30_000
 _SOURCE = Path(__file__).with_name("go_client.go")
+_COMMON = Path(__file__).with_name("go_common.go")
 _PACKAGES = Path("/usr/share/gocode")
 
 
@@ -31,7 +32,7 @@ def compile_go(source: Path, directory: Path) -> Path:
     if not program.exists():
         options = {"GO111MODULE": "off", "GOPATH": str(_PACKAGES), "CGO_ENABLED": "0"}
         environment = {"HOME": str(directory), **os.environ, **options}
-        subprocess.run(["go", "build", "-o", program, source], env=environment, check=True)
+        subprocess.run(["go", "build", "-o", program, source, _COMMON], env=environment, check=True)
     return program
 
 

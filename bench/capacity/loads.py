@@ -1,4 +1,4 @@
-"""Runs the loads of ``client.go``."""
+"""Runs the loads of ``bench/go_capacity.go``."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from bench.capacity.nodes import Node
 from bench.cluster import ClusterFailed
 from bench.workloads import Figures
 
-SOURCE = Path(__file__).with_name("client.go")
+SOURCE = Path(__file__).parent.with_name("go_capacity.go")
 
 
 @frozen

@@ -5,14 +5,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
 	"log"
 	"math/rand"
 	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,34 +29,13 @@ const (
 )
 
 var (
-	endpoints = flag.String("endpoints", "127.0.0.1:2379", "addresses of etcd's API")
-	keys      = flag.Int("keys", 100000, "")
-	size      = flag.Int("size", 2000, "bytes of a value")
-	callers   = flag.Int("callers", 64, "")
-	rate      = flag.Int("rate", 500, "writes a second of the load `steady`")
-	duration  = flag.Duration("duration", 20*time.Second, "")
-	noise     = make([]byte, 16<<20)
+	keys     = flag.Int("keys", 100000, "")
+	size     = flag.Int("size", 2000, "bytes of a value")
+	callers  = flag.Int("callers", 64, "")
+	rate     = flag.Int("rate", 500, "writes a second of the load `steady`")
+	duration = flag.Duration("duration", 20*time.Second, "")
+	noise    = make([]byte, 16<<20)
 )
-
-type figures map[string]float64
-
-func must[T any](result T, err error) T {
-	if err != nil {
-		log.Fatal(err)
-	}
-	return result
-}
-
-// connect returns clients, each of which uses one of the nodes.
-func connect() []*clientv3.Client {
-	addresses := strings.Split(*endpoints, ",")
-	clients := make([]*clientv3.Client, connections)
-	for i := range clients {
-		config := clientv3.Config{Endpoints: []string{addresses[i%len(addresses)]}}
-		clients[i] = must(clientv3.New(config))
-	}
-	return clients
-}
 
 // scatter maps different numbers to different numbers, in an order that looks random.
 func scatter(number int) uint64 {
@@ -74,18 +51,6 @@ func value(number int) []byte {
 	result := append([]byte{}, noise[start:start+uint64(*size)]...)
 	binary.BigEndian.PutUint64(result, uint64(number))
 	return result
-}
-
-func inParallel(count int, work func(int)) {
-	var group sync.WaitGroup
-	for i := 0; i < count; i++ {
-		group.Add(1)
-		go func(i int) {
-			defer group.Done()
-			work(i)
-		}(i)
-	}
-	group.Wait()
 }
 
 // calls counts calls, and knows the longest.
@@ -121,7 +86,7 @@ func (all *calls) since(began time.Time) figures {
 func fill() figures {
 	var all calls
 	var next atomic.Int64
-	clients, began := connect(), time.Now()
+	clients, began := connect(connections), time.Now()
 	inParallel(fillers, func(i int) {
 		for {
 			end := int(next.Add(putsAtOnce))
@@ -140,7 +105,7 @@ func fill() figures {
 
 func repeat(call func(context.Context, *clientv3.Client, int)) figures {
 	var all calls
-	clients, began := connect(), time.Now()
+	clients, began := connect(connections), time.Now()
 	inParallel(*callers, func(i int) {
 		random := rand.New(rand.NewSource(began.UnixNano() + int64(i)))
 		for time.Since(began) < *duration {
@@ -174,7 +139,7 @@ func endOfInput() chan bool {
 func steady() figures {
 	var all calls
 	var running sync.WaitGroup
-	clients, began, ended := connect(), time.Now(), endOfInput()
+	clients, began, ended := connect(connections), time.Now(), endOfInput()
 	random := rand.New(rand.NewSource(began.UnixNano()))
 	for sent := 0; ; sent++ {
 		select {
@@ -194,7 +159,7 @@ func steady() figures {
 // leases renews a lease of five seconds on each connection until the end of the input.
 func leases() figures {
 	var lost atomic.Int64
-	clients, ended, ctx := connect(), endOfInput(), context.Background()
+	clients, ended, ctx := connect(connections), endOfInput(), context.Background()
 	inParallel(connections, func(i int) {
 		lease := must(clients[i].Grant(ctx, 5)).ID
 		renewals := must(clients[i].KeepAlive(ctx, lease))
@@ -212,7 +177,7 @@ func leases() figures {
 
 // verify lists all keys in pages, and compares each with what was stored.
 func verify() figures {
-	client, began, ctx := connect()[0], time.Now(), context.Background()
+	client, began, ctx := connect(connections)[0], time.Now(), context.Background()
 	start, count, result := prefix, 0, figures{}
 	for more := true; more; {
 		end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix))
@@ -241,12 +206,10 @@ func verify() figures {
 }
 
 func main() {
-	flag.Parse()
 	rand.New(rand.NewSource(1)).Read(noise)
-	loads := map[string]func() figures{
+	run(map[string]func() figures{
 		"fill": fill, "steady": steady, "leases": leases, "verify": verify,
 		"put": func() figures { return repeat(putOne) },
 		"get": func() figures { return repeat(getOne) },
-	}
-	must(0, json.NewEncoder(os.Stdout).Encode(loads[flag.Arg(0)]()))
+	})
 }
