@@ -1,4 +1,4 @@
-"""What the commands of ``uring work`` receive, and what happens when they fail."""
+"""The variables and the failures of the commands that ``uring work`` runs."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""What a node reports about snapshots, its reads and the room for its backups."""
+"""A node's reports about snapshots, its reads and the room for its backups."""
 
 import shutil
 from types import SimpleNamespace

@@ -95,6 +95,11 @@ class Context:
         reserve = self.settings.disk_reserve
         return reserve and max(reserve, self.directory.state.database.compaction_bytes())
 
+    def is_below_reserve(self, factor: float = 1.0) -> bool:
+        """Return whether less than ``factor`` times the disk reserve is free."""
+        reserve = self.disk_reserve()
+        return bool(reserve) and self.facts()["disk_free"] < reserve * factor
+
     def connected_hellos(self) -> dict[int, Hello]:
         """Return the hello message of each currently connected node, by node ID."""
         connected = self.mesh.connected()

@@ -1,4 +1,4 @@
-"""What the metrics, the doctor and the dashboard ask for costs no more in a larger store."""
+"""The requests of the metrics, the doctor and the dashboard cost no more in a larger store."""
 
 from attrs import define
 

@@ -50,7 +50,7 @@ class Work:
     data_type: DataType
     open_scopes: Callable[[Attributes], WorkScopes]
     remedy: str | None = None
-    """What to do about too many items, if the user does not call ``run`` directly."""
+    """The advice in the error about too many items, if the user does not call ``run`` directly."""
     _running: int = field(default=0, init=False)
     _has_warned: bool = field(default=False, init=False)
 

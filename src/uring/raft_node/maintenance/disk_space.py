@@ -105,8 +105,7 @@ class DiskSpace:
 
     def _check_reserve(self, factor: float) -> str:
         """If the disk is nearly full, reclaim space and return a message.  Otherwise return ""."""
-        reserve = self.context.disk_reserve()
-        if not reserve or self.context.facts()["disk_free"] >= reserve * factor:
+        if not self.context.is_below_reserve(factor):
             return ""
         self._reclamation.for_reserve()
         return "the disk has less than its reserve left: new data is rejected"

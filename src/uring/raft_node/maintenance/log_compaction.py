@@ -243,8 +243,7 @@ class Compaction:
         """Return the index after which the leader keeps the log for lagging followers."""
         context = self.context
         log = context.directory.log
-        reserve = context.disk_reserve()
-        if reserve and context.facts()["disk_free"] < reserve:
+        if context.is_below_reserve():
             return sys.maxsize
         allowance = log.database.size(DATA, DATA_END) // HELD_DIVISOR
         receiver = self.transfers.held_from(context.clock.seconds())

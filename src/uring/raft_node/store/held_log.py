@@ -35,23 +35,21 @@ class ScratchFile:
     """A temporary file, which is closed when this object is garbage collected."""
 
     def __init__(self, directory: Path) -> None:
-        with TemporaryFile(dir=directory) as file:
-            self._descriptor = os.dup(file.fileno())
-        weakref.finalize(self, os.close, self._descriptor).atexit = False
+        self._file = TemporaryFile(dir=directory)  # noqa: SIM115
+        weakref.finalize(self, self._file.close).atexit = False
         self.size = 0
 
     def append(self, data: bytes) -> int:
         """Write ``data``, and return its offset."""
         offset = self.size
-        end = offset + len(data)
-        while self.size < end:
-            self.size += os.pwrite(self._descriptor, data[self.size - offset :], self.size)
+        self.size += self._file.write(data)
+        self._file.flush()
         # If dirty pages piled up, writing them all together would delay the journal's syncs.
-        drop_cache(self._descriptor, offset)
+        drop_cache(self._file.fileno(), offset)
         return offset
 
     def read(self, offset: int, size: int) -> bytes:
-        return os.pread(self._descriptor, size, offset)
+        return os.pread(self._file.fileno(), size, offset)
 
 
 class Block(Struct, frozen=True):

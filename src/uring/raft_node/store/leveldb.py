@@ -141,14 +141,15 @@ def open_database(path: Path, *, create: bool = False) -> LevelDB:
             torn = find_torn_record(manifest)
             if torn is not None:
                 os.truncate(manifest, torn)
+    table_size = table_bytes(path)
     db: LevelDB = plyvel.DB(
         str(path),
         create_if_missing=create,
         error_if_exists=create,
         paranoid_checks=True,
         # A snapshot fills a new database in key order, so each memtable becomes a final table.
-        write_buffer_size=max(16 * MIB, table_bytes(path)) if create else WRITE_BUFFER,
-        max_file_size=table_bytes(path),
+        write_buffer_size=max(16 * MIB, table_size) if create else WRITE_BUFFER,
+        max_file_size=table_size,
         lru_cache_size=32 * MIB,
         bloom_filter_bits=10,
         # A read verifies the checksum of a whole block, and a compaction makes a system call for

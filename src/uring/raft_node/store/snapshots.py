@@ -24,7 +24,15 @@ from uring.raft_node.raft.types import SnapshotMeta
 from uring.raft_node.store.background_hash import BackgroundHash
 from uring.raft_node.store.failures import Health, StoreDamaged
 from uring.raft_node.store.identity import Identity
-from uring.raft_node.store.leveldb import Cursor, LevelDB, flush, open_cursor, open_database, read
+from uring.raft_node.store.leveldb import (
+    Cursor,
+    LevelDB,
+    flush,
+    open_cursor,
+    open_database,
+    read,
+    walk,
+)
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.records import (
     APPENDED_END,
@@ -101,14 +109,12 @@ class _Chunk:
         """Add the stored records with ``start <= key < stop``, while they fit."""
         if start >= stop or self.room < 0:
             return
-        cursor.seek(start)
-        while cursor.valid() and (key := cursor.key()) < stop:
+        for key in walk(cursor, start, stop):
             value = cursor.value()
             # Only append-only keys can point into the value log.
             self.add(key, resolve(files, key, value) if key < APPENDED_END else value)
             if self.room < 0:
                 return
-            cursor.next()
 
 
 @define(eq=False)
@@ -134,7 +140,7 @@ class SnapshotReader(StateView):
         value of None omits the key.
         """
         self._skipped = DATA + skipped[0], DATA + skipped[1]
-        self._replaced = {DATA + key: value for key, value in sorted(replaced.items())}
+        self._replaced = {DATA + key: value for key, value in replaced.items()}
 
     def read(self, from_key: bytes, max_bytes: int) -> tuple[bytes, bytes | None]:
         """Return the chunk that starts at ``from_key``, and the key at which the next one starts.

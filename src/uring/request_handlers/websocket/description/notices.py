@@ -237,4 +237,4 @@ EVENTS = {
     "ring": (Changed,),
     "uring": (StateChange, AddNode),
 }
-"""What ``msg`` can be, by channel."""
+"""The types of ``msg``, by channel."""
