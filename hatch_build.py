@@ -1,7 +1,5 @@
 """Adds the manual to the wheel."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Lets tox use every Python that pyenv has installed, whichever of them is active."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

@@ -30,8 +30,6 @@ there is one write per second.  These cases also measure Litestream 0.5 (conda-f
 it is on the PATH.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import platform

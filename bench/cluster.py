@@ -1,7 +1,5 @@
 """Three nodes of a system in processes of their own, each with its own file system if possible."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

@@ -4,8 +4,6 @@ A fleet is one process.  It prints a line when all its clients are connected.  A
 input, it revokes the leases, and prints how many of them were still valid.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

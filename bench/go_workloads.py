@@ -3,8 +3,6 @@
 The compiler and the client are in Debian's packages golang-go and golang-etcd-server-dev.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Describes a Python interpreter, because its build affects the nodes' speed."""
 
-from __future__ import annotations
-
 import subprocess
 
 _PROGRAM = """

@@ -6,8 +6,6 @@ Each connection has ``window`` unanswered requests, and sends a new one for each
 ends after --seconds, or on SIGTERM, or with --fill after one put of each key.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

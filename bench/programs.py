@@ -1,7 +1,5 @@
 """Clusters of other systems, whose nodes need nothing but a command."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The tables of the results."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Collection, Sequence
 

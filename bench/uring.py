@@ -1,7 +1,5 @@
 """uring, from this checkout or from another one."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

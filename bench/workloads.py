@@ -1,7 +1,5 @@
 """The measurements that ``bench/run`` can make of a cluster, by name."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterable

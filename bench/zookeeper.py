@@ -1,7 +1,5 @@
 """ZooKeeper from Debian's package zookeeper, or from the directory $ZOOKEEPER_HOME."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

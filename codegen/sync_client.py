@@ -153,7 +153,10 @@ def method(node, doc: str | None, twin: str | None) -> str:
     passed += [f"{each.arg}={each.arg}" for each in arguments.kwonlyargs]
     passed += [f"**{arguments.kwarg.arg}"] if arguments.kwarg else []
     returns = ast.unparse(node.returns)
-    head = f"    def {SPECIAL.get(node.name, node.name)}({ast.unparse(arguments)}) -> {returns}:"
+    name = SPECIAL.get(node.name, node.name)
+    if node.type_params:
+        name += f"[{', '.join(map(ast.unparse, node.type_params))}]"
+    head = f"    def {name}({ast.unparse(arguments)}) -> {returns}:"
     if "overload" in decorators:
         return f"    @overload\n{head} ...\n"
     if "property" in decorators:
@@ -233,9 +236,10 @@ def blocking_class(kind, known) -> str:
     parameters = "[Data]" if "Generic[Data]" in bases else ""
     doc += f"\n    _core: Core{kind.__name__}{parameters}\n"
     doc += "    _can_fork = True\n" if getattr(kind, "_can_fork", False) else ""
-    return f"class {kind.__name__}({', '.join(bases)}, core={core!r}):\n{doc}" + "".join(
-        found.values()
-    )
+    name = kind.__name__
+    if type_params := definition(kind).type_params:
+        name += f"[{', '.join(map(ast.unparse, type_params))}]"
+    return f"class {name}({', '.join(bases)}, core={core!r}):\n{doc}" + "".join(found.values())
 
 
 def imports(body: str, kinds) -> str:

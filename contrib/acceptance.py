@@ -1,7 +1,5 @@
 """``bin/acceptance FILE...``: runs coyote files, prints, and writes an HTML report."""
 
-from __future__ import annotations
-
 import argparse
 import html
 import sys

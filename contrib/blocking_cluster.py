@@ -7,8 +7,6 @@
 The launcher runs in a reactor of its own, in a thread.  The nodes end with this process.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache

@@ -3,8 +3,6 @@
 Meant for development and tests: the authority's key lies beside what it signs.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from datetime import timedelta

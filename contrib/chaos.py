@@ -1,7 +1,5 @@
 """``bin/fruitninja``: a console that injects faults into a local cluster of real processes."""
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import shutil

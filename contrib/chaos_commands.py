@@ -1,7 +1,5 @@
 """The commands of ``bin/fruitninja``, with one method for each."""
 
-from __future__ import annotations
-
 import inspect
 import json
 from collections.abc import Awaitable, Callable, Sequence

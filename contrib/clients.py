@@ -1,7 +1,5 @@
 """A client for scripts and tests: one node's REST routes and WebSocket commands, by short names."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

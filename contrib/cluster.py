@@ -1,7 +1,5 @@
 """Local clusters with a ``RaftClient`` for each node, their JSON files, and free ports."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -1,7 +1,5 @@
 """Polls a cluster for ``bin/fruitninja``: each node's status, the leader, and whether all agree."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -6,8 +6,6 @@ report its title.  Commands are run by the shell; coyote itself splits them into
 would, so a file that both are to run keeps to plain words and quotes.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

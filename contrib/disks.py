@@ -5,8 +5,6 @@ xfstests calls "godown"): after it is mounted again it holds what a power cut le
 at least be full.  A plain directory can do neither.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

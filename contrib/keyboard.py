@@ -1,7 +1,5 @@
 """Stops a program at a key press."""
 
-from __future__ import annotations
-
 import atexit
 import os
 import signal

@@ -1,7 +1,5 @@
 """A steady load of writes that measures the longest outage."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred

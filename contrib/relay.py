@@ -5,8 +5,6 @@ connection is.  While those two are cut off from each other it takes what they s
 included, and passes nothing on: as packets that are lost, and unlike a port where nobody listens.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import maybeDeferred

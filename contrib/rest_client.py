@@ -1,7 +1,5 @@
 """The client through which all scripts make their REST calls, with treq."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -4,8 +4,6 @@ The run is the first process of a process namespace: when it is killed the kerne
 and with the last process the interfaces, rules, mounts and loop devices are gone as well.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The code of bin/3u.py, bin/5u.py, bin/7u.py and bin/monitor."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

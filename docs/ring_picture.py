@@ -3,8 +3,6 @@
 PYTHONPATH=src:. python docs/ring_picture.py > docs/ring.svg
 """
 
-from __future__ import annotations
-
 from math import cos, pi, sin
 
 from uring.core.mring.model import Node

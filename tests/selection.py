@@ -5,8 +5,6 @@ A test is slow if it or its class has the decorator :func:`slow`.  Any other pro
 both parts: it tries a few examples among the quick tests, and all of them among the slow ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from unittest import TestSuite
 

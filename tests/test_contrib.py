@@ -1,7 +1,5 @@
 """The scripts' library: acceptance files and cluster files, without any node."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """The commands and options in the documents exist."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

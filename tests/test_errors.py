@@ -1,7 +1,5 @@
 """Errors: their codes are stable, and nothing decides by their texts."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

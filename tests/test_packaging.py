@@ -3,8 +3,6 @@
 Needs pip to reach a package index, for the build back-end and Twisted; says so where it cannot.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The plugin as twist and twistd see it."""
 
-from __future__ import annotations
-
 import ast
 import re
 

@@ -1,7 +1,5 @@
 """The division of the tests into quick and slow ones."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from unittest.mock import patch

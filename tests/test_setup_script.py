@@ -3,8 +3,6 @@
 Also what plain ``trial`` does in the environment that the script creates.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,8 +1,6 @@
 # ruff: noqa: INP001
 """Adds the client's files from the source of the whole project to the wheel and the sdist."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

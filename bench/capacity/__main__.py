@@ -10,8 +10,6 @@ The systems run in turn, each on one node.  The disk needs room for three times 
 etcd six times.  The machine should be idle.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

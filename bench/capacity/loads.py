@@ -1,7 +1,5 @@
 """Runs the loads of ``bench/go_capacity.go``."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator, Sequence

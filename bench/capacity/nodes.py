@@ -1,7 +1,5 @@
 """Single nodes of uring and etcd, with their default settings, and their own tools."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Fills one node, and measures each routine operation on its store."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

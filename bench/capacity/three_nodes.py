@@ -1,7 +1,5 @@
 """Disturbs three nodes with a large store: an upgrade, an outage, and too little memory."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The common parts of the drivers of several libraries."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Sequence
 from contextlib import suppress
 from typing import Any

@@ -5,8 +5,6 @@
 The lock is there for its lease, which the client renews.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

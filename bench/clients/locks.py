@@ -7,8 +7,6 @@ PostgreSQL are single servers, and write nothing to the disk for a lock.  The cl
 within each round.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import sys

@@ -6,8 +6,6 @@ The libraries take turns within each round.  Each figure is the median ratio of 
 aetcd in the same round, with the lowest and the highest one.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

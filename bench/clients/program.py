@@ -9,8 +9,6 @@ calls, the time, the CPU time and the memory.  It imports little, because its st
 memory are measured.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """The measurements of Python clients, by name."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import sys

@@ -8,8 +8,6 @@
 The exit code is 1 if a row of this checkout is marked, or one of its scenarios fails.
 """
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

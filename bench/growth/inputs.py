@@ -1,7 +1,5 @@
 """Random names and values, which are as uneven as real ones."""
 
-from __future__ import annotations
-
 from random import Random
 
 _WORDS = ("order", "eu-west", "Zürich", "user@example.org", "東京", "v2.1", "daily_report", "x")

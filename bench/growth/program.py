@@ -1,7 +1,5 @@
 """The process of one trial.  Its argument is an ``Order``, and it prints its rows, both as JSON."""
 
-from __future__ import annotations
-
 import asyncio
 import pkgutil
 import signal

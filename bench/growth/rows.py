@@ -1,7 +1,5 @@
 """The input of a trial's process, and the rows that it reports."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 FACTOR = 10

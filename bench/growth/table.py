@@ -1,7 +1,5 @@
 """Judges how a row grows, and formats it as Markdown."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from bench.growth.rows import FACTOR, Row

@@ -1,7 +1,5 @@
 """A scenario's access to its node, and the measurement of its rows."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The protocols of a load: uring's WebSocket and REST, and etcd's gRPC and JSON gateway."""
 
-from __future__ import annotations
-
 from bench.protocols.grpc import Grpc
 from bench.protocols.http import Gateway, Rest
 from uring.cli.load_generator.connection import LoadConnection

@@ -1,7 +1,5 @@
 """The gRPC protocol of etcd for the load generator, with prepared HTTP/2 frames."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping, Sequence
 

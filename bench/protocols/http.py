@@ -1,7 +1,5 @@
 """HTTP/1.1 for the load generator: uring's REST API, and the JSON gateway of etcd."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Sequence

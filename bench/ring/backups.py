@@ -1,7 +1,5 @@
 """Backs up a ring worker's SQLite databases: many of which a few are busy, or one large one."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

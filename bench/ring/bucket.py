@@ -1,7 +1,5 @@
 """A bucket in SeaweedFS that seems as far away as a cloud's."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

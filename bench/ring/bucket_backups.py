@@ -1,7 +1,5 @@
 """Backs up a worker to a distant bucket: its first round, its stop, and its requests."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import time

@@ -1,7 +1,5 @@
 """Restores and recovers a worker's databases from a distant bucket, beside ``rclone copy``."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

@@ -1,7 +1,5 @@
 """Moves files between two ``RingRouter`` processes, beside ``tar`` through a socket."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

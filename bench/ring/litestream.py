@@ -1,7 +1,5 @@
 """Litestream, which replicates one SQLite database to a folder."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import subprocess

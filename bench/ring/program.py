@@ -4,8 +4,6 @@ Each line of the standard input calls a method of :class:`Service`, and gets one
 Both are JSON.  The directory's name is also the worker's name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

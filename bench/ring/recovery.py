@@ -1,7 +1,5 @@
 """Recovers a lost worker's databases, beside ``uring ring restore`` of the same backup."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Two masters of a Redis Cluster, between which ``redis-cli`` moves slots."""
 
-from __future__ import annotations
-
 import binascii
 import re
 import subprocess

@@ -4,8 +4,6 @@ The tests' proxy parses and buffers each reply, and connects again for each requ
 limit a download on two cores.  Here, the replies never leave the kernel.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

@@ -3,8 +3,6 @@
 A system makes its first copy once, and then goes through all selected loads of that size.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable, Iterator, Sequence

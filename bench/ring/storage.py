@@ -1,7 +1,5 @@
 """Rows in memory, which are serialized for a move, as Redis serializes its keys."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Iterator
 from itertools import islice

@@ -1,7 +1,5 @@
 """A ``RingRouter`` with one SQLite database for each tenant.  Each request writes one row."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sqlite3

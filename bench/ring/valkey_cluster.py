@@ -1,7 +1,5 @@
 """Two primaries of a Valkey cluster, which move slots by Valkey 9's atomic slot migration."""
 
-from __future__ import annotations
-
 import tempfile
 import time
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A new ring whose workers are processes of ``program.py``."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The measurements of rings.  ``--keys`` is the number of rows of 1 kB that "ring-move" moves."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

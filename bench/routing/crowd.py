@@ -1,7 +1,5 @@
 """Thousands of clients on plain sockets, which cost nothing while they are idle."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress

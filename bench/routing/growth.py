@@ -1,7 +1,5 @@
 """How a router's costs grow when a worker has ten times the keys, streams, sockets or threads."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -1,7 +1,5 @@
 """Sends requests or WebSocket messages over several connections, one at a time on each."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable

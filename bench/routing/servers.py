@@ -1,7 +1,5 @@
 """Starts uvicorn and nginx for a measurement."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

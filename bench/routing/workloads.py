@@ -1,7 +1,5 @@
 """The CPU time of all serving processes for one request, on each path that it can take."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial
 from itertools import count

@@ -1,7 +1,5 @@
 """APScheduler's job store in PostgreSQL.  Importing this needs the extra ``bench``."""
 
-from __future__ import annotations
-
 import os
 import pickle
 from collections.abc import Sequence

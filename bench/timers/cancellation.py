@@ -1,7 +1,5 @@
 """Measurements of ``cancel_many``: beside a worker, and by key among many waiting timers."""
 
-from __future__ import annotations
-
 import json
 import statistics
 import time

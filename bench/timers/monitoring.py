@@ -1,7 +1,5 @@
 """Measures how much the metrics, the dashboard and the doctor disturb a cluster with many sets."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

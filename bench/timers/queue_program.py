@@ -6,8 +6,6 @@ The numbers are the jobs and the concurrency.  The jobs are due immediately, and
 It prints its time and its CPU time as JSON.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """Timers that are due immediately, beside the job queues pgqueuer and procrastinate."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

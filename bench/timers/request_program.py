@@ -6,8 +6,6 @@
 It prints its result as JSON.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import statistics

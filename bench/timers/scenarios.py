@@ -1,7 +1,5 @@
 """Short measurements of uring's asyncio workers and of requests, each with a new set of timers."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any

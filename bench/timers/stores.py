@@ -1,7 +1,5 @@
 """The systems that keep timers.  Storing is not measured, so it is done in large batches."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Sequence

@@ -11,8 +11,6 @@ have finished instead of the delays.  These lines are commands:
     rate N      the function for the rate limit returns this rate from now on
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import threading

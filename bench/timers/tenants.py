@@ -1,7 +1,5 @@
 """Measurements of concurrency keys and rate limits, with four workers and a new set of timers."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import Counter

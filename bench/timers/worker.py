@@ -8,8 +8,6 @@ since the previous line.  It imports only one library, because its memory is mea
 In the asyncio worker, the timers whose names begin with BLOCKING wait for the line "wake".
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import time

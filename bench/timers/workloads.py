@@ -1,7 +1,5 @@
 """The measurements of timers, by name."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

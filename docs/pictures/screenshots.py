@@ -5,8 +5,6 @@ documents are written beside this file.  ``--all DIRECTORY`` writes each state t
 narrow, light and dark, to look at after a change of the page.
 """
 
-from __future__ import annotations
-
 import argparse
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """A worker of the small shop in the screenshots: ``python shop.py ENDPOINTS NAME FOLDER``."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

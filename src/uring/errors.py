@@ -4,8 +4,6 @@ Identify an error by its class or its stable code, because the message may chang
 The tables in docs/reference/errors.md are generated from the docstrings of these classes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import wraps
 

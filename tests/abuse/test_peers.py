@@ -3,8 +3,6 @@
 The cases that involve secrets and certificates are in tests/raft_node/peers.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

@@ -4,8 +4,6 @@ The cases are wrong Host headers, cross-origin requests, invalid bodies, slow or
 unusual headers, methods, paths, values and JSON.
 """
 
-from __future__ import annotations
-
 import re
 import tracemalloc
 from collections.abc import Sequence

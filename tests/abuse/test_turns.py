@@ -1,7 +1,5 @@
 """Clients that want everything at once, where every look at the clock says that it is enough."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

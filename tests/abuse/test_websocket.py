@@ -1,7 +1,5 @@
 """WebSocket abuse over raw sockets: invalid handshakes, forbidden frames and floods."""
 
-from __future__ import annotations
-
 import base64
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Abuse of the command line and of the files that it names: one line that says what to do."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

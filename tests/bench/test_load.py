@@ -1,7 +1,5 @@
 """The load generator as a process, with a server that only answers."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections import Counter

@@ -1,7 +1,5 @@
 """The protocols of the load generator."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from bench.protocols.grpc import Grpc, protobuf

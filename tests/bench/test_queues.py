@@ -1,7 +1,5 @@
 """The servers on which the benchmark runs other job queues."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from bench.timers.queues import replicated_postgres

@@ -1,7 +1,5 @@
 """The relay that delays and counts the requests to a bucket."""
 
-from __future__ import annotations
-
 import os
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """The tables of results."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from bench.report import report, spread

@@ -1,7 +1,5 @@
 """The benchmark as a command, with real nodes."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

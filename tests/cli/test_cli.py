@@ -1,7 +1,5 @@
 """The command line: what it refuses, how it prints, and what its exit codes say."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """The command of ``uring lock``, when ``uring lock`` is signalled or killed."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

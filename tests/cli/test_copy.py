@@ -1,7 +1,5 @@
 """The command ``uring copy``, between two nodes."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

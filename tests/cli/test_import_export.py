@@ -1,7 +1,5 @@
 """Export and import while locks are held and workers run."""
 
-from __future__ import annotations
-
 import io
 import json
 

@@ -1,7 +1,5 @@
 """The report of an incident, from what several nodes remember."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """The load of the bench: bounded, counted, given up when nobody serves."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from io import BytesIO
 from itertools import cycle, repeat

@@ -1,7 +1,5 @@
 """The arguments and the output of ``uring ring``."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """A base class for tests of the real client, with a cluster in memory and a simulated clock."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Cancelling a call also stops its connection attempts."""
 
-from __future__ import annotations
-
 import io
 from typing import Any
 

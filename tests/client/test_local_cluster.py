@@ -1,7 +1,5 @@
 """The cluster that ``uring up`` runs is found while it runs, and only by its own user."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

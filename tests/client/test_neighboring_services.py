@@ -1,7 +1,5 @@
 """Programs and commands stay with their own service while others run on the same machine."""
 
-from __future__ import annotations
-
 import io
 from contextlib import chdir, redirect_stderr
 from itertools import count

@@ -1,7 +1,5 @@
 """The client with TLS: trusted certificates, and errors."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Watches: each change once, in order, despite lost connections."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The witness of a lease, whose worker is the command ``sleep``, and the side of the worker."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

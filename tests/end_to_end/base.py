@@ -1,7 +1,5 @@
 """Base classes for tests with nodes and commands in real processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

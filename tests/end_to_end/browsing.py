@@ -1,7 +1,5 @@
 """Shared by the tests of the dashboard: a browser, and actions on the page."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Runs workers that share partitions, in real processes."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import sys

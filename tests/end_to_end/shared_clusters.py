@@ -1,7 +1,5 @@
 """Clusters that the tests of one process use in turn.  Between two tests, the nodes are paused."""
 
-from __future__ import annotations
-
 from contrib import Cluster
 from tests.support.parking import park, unpark
 

@@ -1,7 +1,5 @@
 """The client for asyncio in a process of its own, where nobody installed a reactor."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -1,7 +1,5 @@
 """Backups that a process takes from time to time, and a new cluster from the newest of them."""
 
-from __future__ import annotations
-
 import socket
 import sys
 

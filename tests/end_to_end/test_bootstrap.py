@@ -1,7 +1,5 @@
 """Nodes that are started with --bootstrap where there may be a cluster already."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A real browser: what pages of other origins can do to a node on this machine."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The command line client against a real node: its output, and its exit codes."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """The counter service while its nodes come, go and are killed, and the cluster's leader too."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

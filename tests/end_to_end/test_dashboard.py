@@ -1,7 +1,5 @@
 """The dashboard in a real browser: how it looks, what can be done with it, what must not run."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 
 import treq

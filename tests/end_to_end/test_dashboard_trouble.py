@@ -1,7 +1,5 @@
 """The dashboard during faults and changes."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

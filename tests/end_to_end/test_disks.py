@@ -1,7 +1,5 @@
 """Disks that are full or read-only (real ones, in memory), and a sync that fails."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

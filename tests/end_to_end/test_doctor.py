@@ -1,7 +1,5 @@
 """Set-ups that are broken on purpose, over real processes: the doctor names each of them."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

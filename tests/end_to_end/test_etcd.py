@@ -1,7 +1,5 @@
 """etcd's own client, etcdctl, uses a node of uring."""
 
-from __future__ import annotations
-
 import shutil
 
 from twisted.internet.utils import getProcessOutputAndValue

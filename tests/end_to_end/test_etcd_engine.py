@@ -1,7 +1,5 @@
 """Programs that use an etcd cluster, directly or through processes with --engine."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from urllib.request import Request, urlopen

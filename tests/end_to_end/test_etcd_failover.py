@@ -1,7 +1,5 @@
 """A client of etcd's API while there is no leader."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from typing import Any

@@ -1,7 +1,5 @@
 """Processes in trouble: errors that nobody caught, a disk that fills, files that run out."""
 
-from __future__ import annotations
-
 import os
 import resource
 import sys

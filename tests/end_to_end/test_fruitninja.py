@@ -1,7 +1,5 @@
 """The chaos console, over real processes: told what to do by a pipe, a file, and a terminal."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

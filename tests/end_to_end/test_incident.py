@@ -1,7 +1,5 @@
 """``uring incident`` over real processes."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 

@@ -1,7 +1,5 @@
 """Leases over real processes: keys go with them, and not before, whoever leads."""
 
-from __future__ import annotations
-
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS

@@ -1,7 +1,5 @@
 """The commands ``uring lock`` and ``uring elect``, and the commands that they run."""
 
-from __future__ import annotations
-
 import sys
 
 from tests.end_to_end.base import CommandTestCase

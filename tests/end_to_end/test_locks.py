@@ -1,7 +1,5 @@
 """Locks over real processes: one holder at a time, whoever leads, and none is lost."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred, gatherResults

@@ -1,7 +1,5 @@
 """Members come, go, and come back, over real processes."""
 
-from __future__ import annotations
-
 import shutil
 
 from twisted.internet.defer import Deferred, DeferredList

@@ -1,7 +1,5 @@
 """Workers that share partitions, as processes of their own."""
 
-from __future__ import annotations
-
 from tests.end_to_end.partition_workers import WorkerTestCase
 from tests.selection import slow
 

@@ -1,7 +1,5 @@
 """The statements in docs/guides/locks.md that protect PostgreSQL by fencing tokens."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """Starting and stopping: exit codes, and the one line that says what to do."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Clusters whose nodes prove who they are, and strangers that cannot."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

@@ -1,7 +1,5 @@
 """The configurations in examples/proxies, in front of one live and two dead nodes."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

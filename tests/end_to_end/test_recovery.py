@@ -1,7 +1,5 @@
 """A cluster whose quorum is lost for good, and the new cluster that one survivor founds."""
 
-from __future__ import annotations
-
 import sys
 import time
 

@@ -1,7 +1,5 @@
 """A cluster whose every node is replaced while clients write."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from twisted.internet.defer import Deferred

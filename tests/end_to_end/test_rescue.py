@@ -1,7 +1,5 @@
 """All tokens of role admin are lost: a new one, by way of one member's data directory."""
 
-from __future__ import annotations
-
 import sys
 
 from twisted.internet.utils import getProcessOutputAndValue

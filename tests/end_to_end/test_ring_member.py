@@ -1,7 +1,5 @@
 """Ring members that meet another cluster, or one of its workers."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Any

@@ -4,8 +4,6 @@ Each test sends what a client with a removed token, or with none, may still try:
 WebSocket, as watches of both kinds, and as a backup.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 from typing import Any

@@ -1,7 +1,5 @@
 """The session of the original's README, and what it promises."""
 
-from __future__ import annotations
-
 from contrib import RaftClient
 from contrib.cluster import free_ports
 from tests.end_to_end.base import START_SECONDS, ProcessTestCase

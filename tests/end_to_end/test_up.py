@@ -1,7 +1,5 @@
 """``uring up`` as a newcomer uses it: what it prints is copied, and works."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

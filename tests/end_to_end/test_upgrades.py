@@ -1,7 +1,5 @@
 """Processes of two versions in one cluster, upgraded one by one."""
 
-from __future__ import annotations
-
 from contrib import RaftClient, UringServer
 from contrib.cluster import free_ports
 from tests.end_to_end.base import ProcessTestCase

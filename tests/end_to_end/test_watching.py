@@ -1,7 +1,5 @@
 """Watches over real processes: nothing is missed, and nothing told twice."""
 
-from __future__ import annotations
-
 import random
 
 from tests.end_to_end.base import ProcessTestCase

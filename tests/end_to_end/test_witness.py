@@ -1,7 +1,5 @@
 """Workers whose witness ends their lease, renews it, or kills them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """A real node that is started with an older copy of its data directory, or loses it."""
 
-from __future__ import annotations
-
 import shutil
 
 from tests.end_to_end.base import CommandTestCase

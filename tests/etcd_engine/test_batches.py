@@ -1,7 +1,5 @@
 """Changes that etcd gets in one transaction."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.core.keyspace.commands import Command, DeleteRange, Grant, Put, Txn

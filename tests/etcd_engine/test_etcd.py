@@ -1,7 +1,5 @@
 """The engine on etcd: tokens of other processes, leases, members that fail, and errors."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

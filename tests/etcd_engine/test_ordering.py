@@ -1,7 +1,5 @@
 """The order of writes that are sent to etcd."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from twisted.internet.defer import Deferred

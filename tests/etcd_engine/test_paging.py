@@ -1,7 +1,5 @@
 """Ranges that are read from etcd in several parts."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -3,8 +3,6 @@
 python -m tests.long.watching --changes 100000 --disconnects 100 --kills 10
 """
 
-from __future__ import annotations
-
 import random
 import time
 from typing import Any

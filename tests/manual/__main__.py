@@ -3,8 +3,6 @@
 The terminals have nothing of this environment, except websocat and pip's settings.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

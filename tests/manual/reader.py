@@ -1,7 +1,5 @@
 """Does what the blocks of a page say, and compares the output."""
 
-from __future__ import annotations
-
 import doctest
 import re
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Several nodes in harnesses, whose messages are delivered once per tick."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.node_harness import TICK, make_harness

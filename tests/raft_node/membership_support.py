@@ -1,7 +1,5 @@
 """A leader in a harness, whose new members are played by the test."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """A node that makes periodic backups, on a simulated clock."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A follower in a harness, whose leader is played by the test."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -5,8 +5,6 @@ soon as the node sends its first response of this type in this term.  It can the
 more.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import Any

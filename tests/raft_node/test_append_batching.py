@@ -1,7 +1,5 @@
 """Appends that are delayed and joined for the followers that a commit does not wait for."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Committed entries, and the snapshots that replace them."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.node_harness import make_harness

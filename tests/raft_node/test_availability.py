@@ -1,7 +1,5 @@
 """Which nodes serve clients, and what happens to clients of a node that does not any more."""
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import msgspec

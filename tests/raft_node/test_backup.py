@@ -1,7 +1,5 @@
 """Backups: whole or refused, of one moment, and what becomes of them."""
 
-from __future__ import annotations
-
 import io
 import os
 from pathlib import Path

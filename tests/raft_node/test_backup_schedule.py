@@ -1,7 +1,5 @@
 """Backups from time to time, to a directory."""
 
-from __future__ import annotations
-
 import io
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A node that is started with --bootstrap asks its peers before it founds a cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet import error

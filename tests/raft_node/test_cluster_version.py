@@ -1,7 +1,5 @@
 """Rolling upgrades: programs of two versions in one cluster, until the last one is the newer."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Commit indexes that can wait for the next Append."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from twisted.internet.task import Clock

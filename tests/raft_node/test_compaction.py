@@ -1,7 +1,5 @@
 """Writes while a flush of the database takes long."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

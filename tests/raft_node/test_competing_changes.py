@@ -1,7 +1,5 @@
 """Requests to add and to remove the same node."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 from twisted.internet.defer import CancelledError
 

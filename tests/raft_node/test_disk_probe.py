@@ -1,7 +1,5 @@
 """Measuring a disk when somebody asks."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The reserve of disk space: what is refused below it, and what goes on."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The calls of etcd's API that depend on several nodes."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred
 
 from tests.raft_node.harness_cluster import HarnessClusterTestCase

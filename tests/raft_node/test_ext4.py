@@ -1,7 +1,5 @@
 """Power cuts of a whole node on a real ext4 file system."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Reports between nodes, and the figures that they carry."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

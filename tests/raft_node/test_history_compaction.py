@@ -1,7 +1,5 @@
 """The leader compacts the history, and each node deletes the old changes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """A long history is neither sent to new members as a whole, nor stored in backups."""
 
-from __future__ import annotations
-
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
 from tests.selection import slow
 from tests.support.commands import put

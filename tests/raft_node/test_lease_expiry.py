@@ -1,7 +1,5 @@
 """The leader's measure of leases: never early, said again when lost, in bounded pieces."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Since when leases exist and locks are held, as a node saw it."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow

@@ -1,7 +1,5 @@
 """Membership as operators meet it, and who may talk to a node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

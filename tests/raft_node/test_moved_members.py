@@ -1,7 +1,5 @@
 """Members that are started again at other addresses."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from tests.raft_node.membership_support import MembershipTestCase, hello

@@ -1,7 +1,5 @@
 """The Raft loop: the order of sending, writing, applying and answering."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred

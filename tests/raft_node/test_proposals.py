@@ -1,7 +1,5 @@
 """Commands that wait for their answers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Batches that are proposed again after a change of the leader, and those of followers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Queries that may take long, and computations: they run in threads."""
 
-from __future__ import annotations
-
 import sys
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """The messages that a node sends after its writes to the disk."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.scripted_leader import Follower

@@ -1,7 +1,5 @@
 """Snapshots on their way, between two nodes that share nothing but messages."""
 
-from __future__ import annotations
-
 from collections import deque
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """A cluster of three nodes, whose leader's disk does not answer for ten seconds."""
 
-from __future__ import annotations
-
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
 from tests.support.commands import get, put, values
 from uring.core.keyspace.state_machine import StateMachine

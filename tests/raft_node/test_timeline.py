@@ -1,7 +1,5 @@
 """The events of the last day that a node remembers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

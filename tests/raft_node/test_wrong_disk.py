@@ -1,7 +1,5 @@
 """A member that returns with an older copy of its data directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Turns a node's command line into its settings."""
 
-from __future__ import annotations
-
 from uring.server.options import Options, Settings
 
 

@@ -1,7 +1,5 @@
 """A base class for tests of a node's certificates and secrets."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from twisted.internet.testing import MemoryReactorClock

@@ -1,7 +1,5 @@
 """The data directory of a node that has outlived the rest of its cluster."""
 
-from __future__ import annotations
-
 from tests.support.commands import put
 from uring.core.keyspace.commands import Command, Grant
 from uring.core.keyspace.entry_encoding import Proposal, encode

@@ -1,7 +1,5 @@
 """A new admin's token when all are lost, by who can write in a data directory."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

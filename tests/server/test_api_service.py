@@ -1,7 +1,5 @@
 """The certificates and the timers of a running service."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from twisted.internet.defer import Deferred

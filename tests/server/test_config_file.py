@@ -1,7 +1,5 @@
 """Options from a file and from the environment, and which of them counts."""
 
-from __future__ import annotations
-
 import io
 import os
 import re

@@ -1,7 +1,5 @@
 """Log lines: one each, readable by plain jq, not to be forged by what a client sends."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

@@ -1,7 +1,5 @@
 """The warnings that a node keeps in memory."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.task import Clock

@@ -1,7 +1,5 @@
 """Memory given back after a load."""
 
-from __future__ import annotations
-
 import gc
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The clock of a node's reactor."""
 
-from __future__ import annotations
-
 import time
 from unittest import skipUnless
 

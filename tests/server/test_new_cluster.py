@@ -1,7 +1,5 @@
 """Tokens and owners in the state of a cluster that is restored or recovered."""
 
-from __future__ import annotations
-
 from tests.core.keyspace.base import KeyspaceTestCase
 from tests.selection import slow
 from tests.support.commands import get, put

@@ -1,7 +1,5 @@
 """The command line: what is taken, what is refused, and what the refusal says to write."""
 
-from __future__ import annotations
-
 from twisted.python.usage import UsageError
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """The command for a quorum that is lost for good."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 from random import Random

@@ -1,7 +1,5 @@
 """Tools that root runs leave nothing behind that the node's user cannot use."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Insecure settings, with which a node starts only if it is told to."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from twisted.internet.address import IPv4Address

@@ -1,7 +1,5 @@
 """The command that a node reports for starting it again."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """--check-config: what would keep a node from starting, and what would not."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

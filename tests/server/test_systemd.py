@@ -1,7 +1,5 @@
 """Notifications for the service manager, and the files for it."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

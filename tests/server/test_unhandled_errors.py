@@ -1,7 +1,5 @@
 """Errors that nobody caught: which of them stop the node."""
 
-from __future__ import annotations
-
 import gc
 from typing import Any
 

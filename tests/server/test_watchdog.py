@@ -1,7 +1,5 @@
 """A reactor that stands still ends the process."""
 
-from __future__ import annotations
-
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """Commands and results for the keys of clients, written as text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

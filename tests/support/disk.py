@@ -1,7 +1,5 @@
 """A disk thread that does nothing until it is told, small journals, and copies of directories."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections import deque

@@ -1,7 +1,5 @@
 """A subscriber that keeps losing its connection, while nodes are killed and keys change."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An engine without a node behind it: the real machines in memory, answers when told."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

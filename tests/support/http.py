@@ -1,7 +1,5 @@
 """A site on a loopback port, and clients that send it exactly the bytes they are given."""
 
-from __future__ import annotations
-
 import base64
 import os
 import struct

@@ -1,7 +1,5 @@
 """Files in LevelDB's log format, written and read as LevelDB 1.22 does, and torn by power cuts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from uring.raft_node.store.leveldb_binding import plyvel

@@ -4,8 +4,6 @@ Machines, leases, doors of the WebSocket and watches are the real ones.  Request
 once, get lost, or hang, as the test says.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """The state in memory, for tests of what is built on it."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Iterator, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """An implementation of the core's Storage in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from uring.raft_node.raft.storage import Compacted, Unavailable, limit_size

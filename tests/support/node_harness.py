@@ -1,7 +1,5 @@
 """A real node with a clock, disks and a mesh that do only what they are told."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """A PostgreSQL server of a test's own, where PostgreSQL is installed."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

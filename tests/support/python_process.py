@@ -1,7 +1,5 @@
 """Runs Python code in a new process, with the uring that is being tested."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

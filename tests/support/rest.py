@@ -1,7 +1,5 @@
 """The client's requests without HTTP: what a REST door would make of them, and its answers."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit

@@ -1,7 +1,5 @@
 """The state in memory of the tests behaves like the one on disk."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase

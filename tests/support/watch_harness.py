@@ -1,7 +1,5 @@
 """Hubs without a node, and subscribers that write down what they are told."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any

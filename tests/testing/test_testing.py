@@ -1,7 +1,5 @@
 """uring.testing: a node in the process of a test."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Leases and access tokens."""
 
-from __future__ import annotations
-
 import os
 
 from bench.growth.trial import REPEATS, TTL, Trial, in_waves

@@ -1,7 +1,5 @@
 """Locks, elections, groups and rate limits."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack

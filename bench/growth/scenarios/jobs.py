@@ -1,7 +1,5 @@
 """Timers and schedules."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import Any

@@ -1,7 +1,5 @@
 """The steps that are the same in Django and SQLAlchemy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Any, Protocol

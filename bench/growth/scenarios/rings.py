@@ -1,7 +1,5 @@
 """The default ring, and named rings."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 
 from bench.growth.trial import TTL, WAIT_SECONDS, Trial

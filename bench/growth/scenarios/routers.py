@@ -1,7 +1,5 @@
 """The three routers, in uvicorn."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Sequence

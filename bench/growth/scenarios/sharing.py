@@ -1,7 +1,5 @@
 """Partitions and items, with Python's workers."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from functools import partial

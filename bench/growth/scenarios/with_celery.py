@@ -1,7 +1,5 @@
 """Celery's beat and delayed tasks, with a broker in memory."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The Django app, on SQLite."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

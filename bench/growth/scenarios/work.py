@@ -1,7 +1,5 @@
 """Partitions and items, with workers that speak the WebSocket protocol ``Work``."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from itertools import count

@@ -3,8 +3,6 @@
 The file is a named pipe, so that it never grows, and no line is lost when it is truncated.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import stat

@@ -12,8 +12,6 @@ Linux's parent-death signal (PR_SET_PDEATHSIG) could do this only for the comman
 its descendants.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import shutil

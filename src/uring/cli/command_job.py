@@ -1,7 +1,5 @@
 """Makes a job of the user's command, for ``uring cron`` and ``uring work``."""
 
-from __future__ import annotations
-
 import logging
 import signal
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Asks before a command does something that cannot be undone."""
 
-from __future__ import annotations
-
 import sys
 
 import click

@@ -5,8 +5,6 @@ separately.  An ``etcd://`` address names an etcd cluster that holds uring's dat
 includes a root prefix, which both key prefixes start with.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterable, Iterator
@@ -24,7 +22,7 @@ from uring.etcd_engine.address import SCHEMES, EtcdAddress, Login, parse, requir
 from uring.etcd_engine.grpc import methods
 from uring.etcd_engine.grpc.channel import Channel
 from uring.etcd_engine.grpc.errors import LoginFailed, Refusal
-from uring.etcd_engine.grpc.methods import Method, R
+from uring.etcd_engine.grpc.methods import Method
 from uring.utils.inputs.addresses import PLAIN, SECURE
 from uring.utils.runtime import threaded
 
@@ -59,7 +57,7 @@ class EtcdClient:
             self.keys = found.prefix + b"kv/"
             self.rings = found.prefix + b"system/ring/"
 
-    def call(self, method: Method[R], request: Message) -> R:
+    def call[R: m.Response](self, method: Method[R], request: Message) -> R:
         """Send a request that is safe to retry, and return the response.
 
         Raises a UringError if the request or the login fails.

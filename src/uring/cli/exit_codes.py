@@ -1,7 +1,5 @@
 """The exit codes of ``uring``, and the exception that exits with one of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

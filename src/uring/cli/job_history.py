@@ -1,7 +1,5 @@
 """Prints the history of a schedule or a timer."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from textwrap import indent
 

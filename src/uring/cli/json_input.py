@@ -1,7 +1,5 @@
 """Reads JSON from files and pipes: a single document, or a stream of objects in constant memory."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Finds the manual's pages and sections by the names that messages and users give them."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator

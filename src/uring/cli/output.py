@@ -1,7 +1,5 @@
 """Prints the results of commands, as text, tables or JSON."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Captures the tail of a command's output, while forwarding all of it to stdout and stderr."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

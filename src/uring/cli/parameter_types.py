@@ -1,7 +1,5 @@
 """click parameter types for durations, sizes, paths, key prefixes and JSON."""
 
-from __future__ import annotations
-
 import math
 import os
 import sys

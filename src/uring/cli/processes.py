@@ -1,7 +1,5 @@
 """Finds, signals and waits for all processes of a user's command."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -1,7 +1,5 @@
 """Where ``uring restore`` puts a backup: in a data directory, or in a service's folder."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Prints the figures and notices of a router's workers, for ``routers show`` and ``ring show``."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Mapping
 from typing import Any

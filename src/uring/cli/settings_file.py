@@ -1,7 +1,5 @@
 """Reads the settings file, which holds option defaults.  URING_SETTINGS overrides its path."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Reads timer sets, their timers, workers and calls of ``on_give_up``, for ``uring timers``."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import suppress

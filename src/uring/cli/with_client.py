@@ -1,7 +1,5 @@
 """Decorators that give a command a client, and convert errors and signals to exit codes."""
 
-from __future__ import annotations
-
 import functools
 import signal
 from collections.abc import Callable, Iterator

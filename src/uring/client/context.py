@@ -9,7 +9,7 @@ import os
 import socket
 from collections.abc import Callable, Hashable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 from weakref import WeakKeyDictionary
 
 from uring.client import endpoint_override
@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from uring.client.etcd.transport import EtcdTransport
     from uring.client.websocket_session import WebSocketSession
     from uring.client.witness.launcher import Witness
-
-T = TypeVar("T")
 
 
 class Stoppable(Protocol):
@@ -64,7 +62,7 @@ class LoopState:
         self.disconnect = partial(_disconnect, self.former_leases, transport)
         self._closes_connections = runtime.at_end(self.disconnect)
 
-    def shared(self, kind: type[T]) -> dict[Hashable, T]:
+    def shared[T](self, kind: type[T]) -> dict[Hashable, T]:
         """Return the cache in which this client keeps its shared instances of class ``kind``."""
         return self._shared.setdefault(kind, {})
 

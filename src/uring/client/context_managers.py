@@ -1,15 +1,13 @@
 """Runs an ``async with`` block's cleanup, even if its generator or coroutine is being closed."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Awaitable, Callable
 from inspect import CO_ASYNC_GENERATOR
-from typing import Any, TypeAlias
+from typing import Any
 
 from uring.utils.runtime.base import Runtime
 
-InLoop: TypeAlias = Callable[[Callable[[], object]], None]
+type InLoop = Callable[[Callable[[], object]], None]
 """A thread-safe function that schedules a call in an event loop; see :meth:`Runtime.threadsafe`."""
 
 

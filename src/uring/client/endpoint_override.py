@@ -4,8 +4,6 @@ Child processes find the test node through two environment variables.  URING_END
 address, and URING_TESTING says that this address overrides the endpoints in the program's settings.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

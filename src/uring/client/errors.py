@@ -1,7 +1,5 @@
 """Errors raised by the client itself.  Errors sent by nodes are in :mod:`uring.errors`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any

@@ -9,8 +9,6 @@ clusters use nothing else.
 ``cli/one_machine`` writes these files, and takes their names from here.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """The classes that client methods return.  Import them lazily, because attrs is slow to load."""
 
-from __future__ import annotations
-
 from base64 import urlsafe_b64encode
 from typing import Any
 

@@ -3,8 +3,6 @@
 They can name a type that is defined later, or imported only for a type checker.
 """
 
-from __future__ import annotations
-
 import inspect
 from annotationlib import Format
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Looks through the blocking client's wrappers, without importing that client."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

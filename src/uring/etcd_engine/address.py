@@ -1,7 +1,5 @@
 """Parses etcd addresses: ``etcd://NAME@HOST:PORT,HOST:PORT/PREFIX?password-file=FILE``."""
 
-from __future__ import annotations
-
 import os
 import re
 from urllib.parse import parse_qsl, unquote

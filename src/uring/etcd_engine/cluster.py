@@ -1,7 +1,5 @@
 """This process's cache of the etcd cluster's revision and of uring's access tokens."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Monitors etcd's members: their leader, their alarms, and the size of their databases."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from typing import Any

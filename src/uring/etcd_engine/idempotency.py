@@ -5,8 +5,6 @@ the marker.  The marker's value is a hash of the command, plus the branch that t
 Markers are attached to leases, so etcd deletes them when the leases expire.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import os

@@ -4,8 +4,6 @@ Every process starts the keepers, but they only do work in the process that is e
 leader.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable

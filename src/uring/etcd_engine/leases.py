@@ -4,8 +4,6 @@ etcd supports only TTLs of whole seconds.  Other programs may have leases in the
 so a lease with keys outside uring's prefix is treated as nonexistent.
 """
 
-from __future__ import annotations
-
 import os
 
 from attrs import define, field

@@ -4,8 +4,6 @@ The engine is written with Deferreds.  It needs timers and connections, but not 
 the program's own event loop provides them, and Twisted's global reactor is never installed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any

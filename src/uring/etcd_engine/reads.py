@@ -6,7 +6,6 @@ A result is returned only if the access tokens at its revision allow the read.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeAlias
 
 from attrs import define, field
 
@@ -149,7 +148,7 @@ A very large response would time out.  etcd can limit a response only by its num
 limit is estimated from the size of the previous response.
 """
 
-ReadPart: TypeAlias = Callable[[Range], Awaitable[RangeResult]]
+type ReadPart = Callable[[Range], Awaitable[RangeResult]]
 
 
 def is_paged(query: Range) -> bool:

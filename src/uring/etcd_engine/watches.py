@@ -1,7 +1,5 @@
 """Watches on etcd.  Each watch has its own gRPC stream, and reconnects if the stream breaks."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any

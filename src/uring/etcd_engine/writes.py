@@ -7,11 +7,9 @@ A write with an idempotency key also stores a marker key, by which a retry is re
 ``idempotency.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakValueDictionary
 
 from attrs import define, field
@@ -56,7 +54,6 @@ idempotency marker.
 """
 BYTES_MAX = 1 << 20
 """The maximum size of a batch's keys and values in bytes, safely below etcd's 1.5 MiB limit."""
-T = TypeVar("T")
 
 
 class Repeated(Exception):
@@ -281,7 +278,7 @@ class Ordering:
     )
     """A lock per key, lease and client.  A lock exists only while a write holds or awaits it."""
 
-    async def run(
+    async def run[T](
         self, commands: Sequence[Command], client: object, work: Callable[[], Awaitable[T]]
     ) -> T:
         """Run ``work`` after all earlier writes to the same keys, and return its result.

@@ -11,14 +11,13 @@ from concurrent.futures import Future
 from functools import partial
 from queue import Empty, SimpleQueue
 from threading import Lock
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 
 from uring.client.internal import is_running
 
 if TYPE_CHECKING:
     from uring.client.sync import Schedule, Timers
 
-T = TypeVar("T")
 STOP_POLL_SECONDS = 0.005
 
 
@@ -37,7 +36,7 @@ class InlineCalls:
         self._closing = Lock()
         self._is_closed = False
 
-    def hand_over(self, function: Callable[..., T], *arguments: object) -> T:
+    def hand_over[T](self, function: Callable[..., T], *arguments: object) -> T:
         """Wait until the test's thread has called ``function``, and return its result."""
         outcome: Future[T] = Future()
         with self._closing:

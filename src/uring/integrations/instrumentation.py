@@ -1,7 +1,5 @@
 """Attaches tracers, the adapters for Sentry and OpenTelemetry, to a client."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Runs an async function as a Twisted service, under ``twistd`` or below an embedded node."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any

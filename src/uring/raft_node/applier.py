@@ -5,8 +5,6 @@ limited by the work that they cause, counted in steps.  The reactor serves peers
 slices.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """The data that all of a node's components share.  The logic belongs in the components."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Fail-stop error handling: an unexpected error stops the node, as its state may be wrong."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from operator import attrgetter

@@ -3,11 +3,9 @@
 The server provides the real implementations, and the simulator provides fakes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from twisted.python.failure import Failure
 
@@ -17,8 +15,6 @@ from uring.raft_node.store.identity import Identity
 from uring.raft_node.store.log import LogStore
 from uring.raft_node.store.snapshots import SnapshotWriter
 from uring.raft_node.store.state import StateStore
-
-T = TypeVar("T")
 
 
 class Directory(Protocol):
@@ -40,7 +36,7 @@ class Thread(Protocol):
 
     last_duration: float
 
-    def submit(self, fn: Callable[[], T], done: Callable[[T | Failure], None]) -> None: ...
+    def submit[T](self, fn: Callable[[], T], done: Callable[[T | Failure], None]) -> None: ...
     def wait(self, seconds: float) -> None: ...
     def busy_since(self) -> float | None: ...
 

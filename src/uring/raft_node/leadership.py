@@ -1,7 +1,5 @@
 """Reacts to role and leader changes, to a crashed leader, and to a stalled disk."""
 
-from __future__ import annotations
-
 from attrs import define, field
 from twisted.internet.interfaces import IDelayedCall
 

@@ -17,8 +17,6 @@ that is sent with an entry.  This matters for membership changes: a follower tha
 must know that the previous change is committed, or it could be elected by an outdated majority.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from attrs import define, field

@@ -1,7 +1,5 @@
 """Handles messages from other nodes, and peer connections that go up or down."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 

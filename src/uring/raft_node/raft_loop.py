@@ -6,8 +6,6 @@ write, sends one frame to each peer, applies entries in one transaction, and the
 clients.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from operator import attrgetter
 from typing import Any

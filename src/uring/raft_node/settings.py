@@ -1,7 +1,5 @@
 """The settings of a node."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 HISTORY_CAP_BYTES = 2 << 30

@@ -4,8 +4,6 @@ msgspec enforces the limits when it decodes a request.  It counts characters, so
 only approximate here; the state machine checks the exact size.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal, TypeAlias
 
 from msgspec import UNSET, Meta, Struct, UnsetType
@@ -27,20 +25,20 @@ PAGE_MAX = 1000
 PAGE_BYTES = 1 << 20
 """The maximum size of one page of a listing, chosen so that a page encodes in milliseconds."""
 
-Key: TypeAlias = Annotated[str, Meta(min_length=1, max_length=KEY_BYTES_MAX)]
-Prefix: TypeAlias = Annotated[str, Meta(max_length=KEY_BYTES_MAX)]
-Value: TypeAlias = Annotated[str, Meta(max_length=VALUE_BYTES_MAX)]
+type Key = Annotated[str, Meta(min_length=1, max_length=KEY_BYTES_MAX)]
+type Prefix = Annotated[str, Meta(max_length=KEY_BYTES_MAX)]
+type Value = Annotated[str, Meta(max_length=VALUE_BYTES_MAX)]
 IdempotencyKey: TypeAlias = Annotated[str, Meta(min_length=1, max_length=ONCE_KEY_BYTES_MAX)]
-Count: TypeAlias = Annotated[int, Meta(ge=1, le=PAGE_MAX)]
-Id: TypeAlias = Annotated[int, Meta(ge=1, le=_INT64_MAX)]
-Revision: TypeAlias = Annotated[int, Meta(ge=0, le=_INT64_MAX)]
-LeaseId: TypeAlias = Annotated[int, Meta(ge=0, le=_INT64_MAX)]
+type Count = Annotated[int, Meta(ge=1, le=PAGE_MAX)]
+type Id = Annotated[int, Meta(ge=1, le=_INT64_MAX)]
+type Revision = Annotated[int, Meta(ge=0, le=_INT64_MAX)]
+type LeaseId = Annotated[int, Meta(ge=0, le=_INT64_MAX)]
 Stamp: TypeAlias = Annotated[int, Meta(ge=1, le=_INT64_MAX)]
-Number: TypeAlias = Annotated[int, Meta(ge=-_INT64_MAX - 1, le=_INT64_MAX)]
-Ttl: TypeAlias = Annotated[float, Meta(ge=LEASE_TTL_MS_MIN / 1000, le=LEASE_TTL_MS_MAX / 1000)]
+type Number = Annotated[int, Meta(ge=-_INT64_MAX - 1, le=_INT64_MAX)]
+type Ttl = Annotated[float, Meta(ge=LEASE_TTL_MS_MIN / 1000, le=LEASE_TTL_MS_MAX / 1000)]
 """A lease's time to live, in seconds."""
 
-Consistency: TypeAlias = Literal["linearizable", "stale"]
+type Consistency = Literal["linearizable", "stale"]
 
 Outcome: TypeAlias = tuple[int, Any, UringError | None]
 """A request's HTTP status, its reply data, and the error if the request was rejected."""

@@ -1,7 +1,5 @@
 """Requests that add, remove or count the items of a set, or look up one item's owner."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from uring.core.engine.interface import Engine

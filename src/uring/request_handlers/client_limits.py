@@ -1,7 +1,5 @@
 """The limits for clients.  Their docstrings are shown in docs/reference/limits.md."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from uring.core.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX

@@ -4,8 +4,6 @@ REST and the WebSocket API both use these helpers and so build identical command
 sent over one API can therefore be retried over the other.
 """
 
-from __future__ import annotations
-
 from typing import Any, TypeAlias
 
 from uring.core.engine.interface import Engine

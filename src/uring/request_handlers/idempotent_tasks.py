@@ -14,8 +14,6 @@ a client that reuses an idempotency key for a different request.  A task therefo
 its idempotency key by storing a second record, which holds a digest of the request.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """The request that lists the items of a set, one page at a time."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Annotated, Any
 

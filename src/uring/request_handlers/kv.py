@@ -3,8 +3,6 @@
 Each class defines a request's fields, the engine command or query it becomes, and its reply.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode, urlsafe_b64encode
 from binascii import Error as Base64Error
 from collections.abc import Iterator
@@ -305,7 +303,7 @@ class OperationArguments(Arguments, frozen=True):
 Operation: TypeAlias = Annotated[
     dict[Literal["Put", "Get", "Delete"], OperationArguments], Meta(min_length=1, max_length=1)
 ]
-Operations: TypeAlias = Annotated[list[Operation], Meta(max_length=TXN_OPERATIONS_MAX)]
+type Operations = Annotated[list[Operation], Meta(max_length=TXN_OPERATIONS_MAX)]
 
 
 class TxnBody(Write, frozen=True, rename={"otherwise": "else"}):

@@ -7,8 +7,6 @@ clients use, without the internal ``CLIENT`` prefix.  The wait for a lock is in
 ``websocket/locks.py``.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Helpers for reading timers and assignments, which store each named set under its own prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Splits long background work into slices, so that the reactor can serve clients in between."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import define, field

@@ -1,7 +1,5 @@
 """The request that deletes all keys with a prefix."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """Takes from or pauses a rate limit for a REST client, which waits like a Python caller."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated
 

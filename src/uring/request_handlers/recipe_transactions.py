@@ -1,7 +1,5 @@
 """Converts the transactions that recipes build, in the clients' format, to the engine's."""
 
-from __future__ import annotations
-
 import msgspec
 
 from uring.core.keyspace.commands import Txn

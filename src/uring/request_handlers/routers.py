@@ -1,7 +1,5 @@
 """Requests for routers: those of operators, and the one that their workers send."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any

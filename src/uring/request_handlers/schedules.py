@@ -1,7 +1,5 @@
 """Requests that show schedules and their history, or pause, resume and trigger a schedule."""
 
-from __future__ import annotations
-
 import time
 from typing import Any, Literal
 

@@ -1,7 +1,5 @@
 """The base service that serves the APIs, whether the data is stored locally or in etcd."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Checks that predict whether clients and peers will accept a node's certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """The services that depend on an embedded node."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Parses the options that ``uring init`` generates so that nodes form a cluster by themselves."""
 
-from __future__ import annotations
-
 import re
 
 from uring.raft_node.peers.address import WILDCARDS, parse

@@ -4,11 +4,9 @@ The command line overrides ``URING_...`` variables, which override the file.  A 
 the peers, is replaced as a whole rather than merged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from enum import Enum, auto
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import frozen
 
@@ -32,7 +30,7 @@ class Kind(Enum):
     LIST = auto()
 
 
-Known: TypeAlias = Mapping[str, Kind]
+type Known = Mapping[str, Kind]
 """Maps each option's name (without the leading dashes) to its kind."""
 
 

@@ -1,7 +1,5 @@
 """A node that runs inside another Twisted program without changing process-wide state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """The service for ``--engine``, which serves uring's APIs from data stored in etcd."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from uring.core.named_rings import problem_log

@@ -6,8 +6,6 @@ The connection limits alone aren't enough, because they don't count connections 
 closing.  :class:`Reserve` therefore also checks each socket as it is accepted.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Configures protected mode, whose refusal prints the command that adds the first token."""
 
-from __future__ import annotations
-
 import os
 import shlex
 

@@ -6,8 +6,6 @@ not create a second cluster.  With --initial-wait-for-all, no second cluster is 
 majority of the nodes lose their disks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial

@@ -4,8 +4,6 @@ Events may contain text supplied by clients.  Control characters are escaped so 
 forge log lines or move a terminal's cursor.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterable, Mapping

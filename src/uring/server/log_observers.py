@@ -1,7 +1,5 @@
 """Log observers that stop the node after a fatal error and collect recent warnings."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Any

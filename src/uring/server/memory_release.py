@@ -6,8 +6,6 @@ a reference cycle.  Only the garbage collector frees cycles, and it is configure
 (``uring.server.process.GC_THRESHOLDS``).
 """
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import math

@@ -1,7 +1,5 @@
 """Timers that do not depend on the wall clock."""
 
-from __future__ import annotations
-
 import heapq
 import math
 import threading

@@ -1,7 +1,5 @@
 """The text of ``twistd uring --help``: how to form a cluster first, then the options by topic."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 

@@ -3,8 +3,6 @@
 Every error is a UsageError whose message starts with the option and says how to fix it.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Callable

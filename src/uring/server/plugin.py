@@ -1,7 +1,5 @@
 """The plugin for twist and twistd.  It delays importing the service until options are parsed."""
 
-from __future__ import annotations
-
 import gc
 import io
 import os

@@ -1,7 +1,5 @@
 """Process-wide concerns of a standalone service: signals, memory tuning and exiting."""
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

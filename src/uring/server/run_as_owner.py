@@ -4,8 +4,6 @@ LevelDB creates files whenever it opens a database.  If root owned those files, 
 unable to start.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import sys

@@ -1,7 +1,5 @@
 """Loads a node's certificates and shared secret, and rejects insecure configurations."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The node service, which creates a node's components and starts and stops them in order."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Serves peers and HTTP clients on one port, telling them apart by their first bytes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Builds the shell commands that messages show to tell an operator how to start a node."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

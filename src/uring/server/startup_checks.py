@@ -1,7 +1,5 @@
 """The startup steps that can fail.  ``--check-config`` runs them without starting the node."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Status notifications for systemd.  See sd_notify(3)."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Mapping

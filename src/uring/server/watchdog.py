@@ -4,8 +4,6 @@ The kernel keeps accepting connections for a hung process, so its clients would 
 response.  The reactor can hang if the log pipe is full, or if a disk read never returns.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import signal

@@ -1,7 +1,5 @@
 """The subprocess that runs nodes for ``uring_node``, controlled by commands on stdin."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

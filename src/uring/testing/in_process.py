@@ -1,7 +1,5 @@
 """Runs a uring node inside the test process; see :mod:`uring.testing`."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

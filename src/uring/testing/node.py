@@ -1,7 +1,5 @@
 """The ``uring_node`` object that tests use, and the subprocess that runs the node behind it."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import os

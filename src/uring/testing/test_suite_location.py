@@ -1,7 +1,5 @@
 """Makes ``trial uring`` say where the tests are.  Without a test, it would report success."""
 
-from __future__ import annotations
-
 from unittest import TestCase
 
 

@@ -1,7 +1,5 @@
 """The examination of a node on this machine."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

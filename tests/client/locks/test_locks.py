@@ -1,7 +1,5 @@
 """Locks: one holder at a time, in order, with fencing tokens, despite lost messages."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred

@@ -1,7 +1,5 @@
 """A storage for a ``RingMember`` that records its calls."""
 
-from __future__ import annotations
-
 
 class Storage:
     """Vnodes without data, which note what is called."""

@@ -1,7 +1,5 @@
 """Transfers of vnodes between ring members, with the storage of examples/counters."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

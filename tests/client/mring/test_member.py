@@ -1,7 +1,5 @@
 """Ring members: their lease, and their connection to the cluster."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Ring members in a cluster in memory, with failing handoffs, nodes and disks."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from typing import Any

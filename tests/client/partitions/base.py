@@ -1,7 +1,5 @@
 """Workers that share partitions, on a simulated clock."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 from pathlib import Path

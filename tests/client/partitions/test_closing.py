@@ -1,7 +1,5 @@
 """Clients that are closed while they work on partitions."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import CancelledError
 
 from tests.client.partitions.base import PartitionsTestCase

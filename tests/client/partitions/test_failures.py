@@ -1,7 +1,5 @@
 """Partitions of workers that end without a word or cannot reach a node, and work that fails."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import pairwise
 from typing import Any

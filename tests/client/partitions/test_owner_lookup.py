@@ -1,7 +1,5 @@
 """Clients that look up the owner of a key."""
 
-from __future__ import annotations
-
 from typing import Any, Self
 
 from twisted.internet.defer import CancelledError, Deferred

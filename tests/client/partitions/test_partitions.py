@@ -1,7 +1,5 @@
 """Partitions: shared by all workers, each with one owner at a time, and never without one."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Workers whose keys are changed by others, and what workers report about their work."""
 
-from __future__ import annotations
-
 import json
 
 from twisted.internet.defer import Deferred

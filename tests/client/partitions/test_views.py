@@ -1,7 +1,5 @@
 """Partitions as operators see them: GET /partitions, the metrics, and the doctor's findings."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred, succeed

@@ -1,7 +1,5 @@
 """A stand-in for treq's response."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.python.failure import Failure

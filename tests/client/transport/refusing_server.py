@@ -1,7 +1,5 @@
 """A server that refuses a WebSocket's handshake."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.protocol import Factory, Protocol

@@ -1,7 +1,5 @@
 """Requests of the blocking client by HTTP, against servers that behave badly."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from pathlib import Path

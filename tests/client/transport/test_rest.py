@@ -1,7 +1,5 @@
 """The REST client's requests, and its results, with a stub of the server."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """Repetitions after a lost answer: nothing takes effect twice."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """Several endpoints: the conditions for asking another node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """WebSocket sessions, with and without a real socket."""
 
-from __future__ import annotations
-
 import gc
 import json
 from typing import Any, cast

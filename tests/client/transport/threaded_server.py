@@ -1,7 +1,5 @@
 """An HTTP server in a thread, whose answers come from the test."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import socket

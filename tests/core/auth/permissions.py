@@ -4,8 +4,6 @@ Keys that begin with p/ are those of the tenant, whose token is of role write wi
 ``{mine}`` and ``{other}`` are leases with a key of p/ and one of q/.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 NOBODY, READ, WRITE, ADMIN = "nobody", "read", "write", "admin"

@@ -1,7 +1,5 @@
 """A site that requires tokens, and callers with each role."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Tokens at the doors: every route and every command, for everybody who might ask."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Made-up answers of nodes, and the findings about them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The findings for the answers of nodes."""
 
-from __future__ import annotations
-
 import msgspec
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """The advice of the doctor never costs data or a healthy member."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from attrs import evolve

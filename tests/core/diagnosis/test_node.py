@@ -1,7 +1,5 @@
 """The findings of a single node, from the reports of the others."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

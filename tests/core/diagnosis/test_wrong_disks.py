@@ -1,7 +1,5 @@
 """The findings about nodes that have stopped serving, because their logs have diverged."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 

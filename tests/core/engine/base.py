@@ -1,7 +1,5 @@
 """Base classes that start an engine, on a node or on etcd."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import TestCase
 
 from tests.core.engine.contract import turn

@@ -1,7 +1,5 @@
 """Tests that every engine must pass."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Any

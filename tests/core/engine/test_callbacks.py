@@ -1,7 +1,5 @@
 """An exception in the callback of a request ends that request, and never the node."""
 
-from __future__ import annotations
-
 from typing import Any, NoReturn
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """The contract of engines, with our own node, with etcd, and with the port for etcd's clients."""
 
-from __future__ import annotations
-
 from tests.core.engine.base import EtcdTestCase, NodeTestCase, make_engine
 from tests.core.engine.contract import EngineContract
 

@@ -1,7 +1,5 @@
 """Protocol Buffers and their JSON."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from typing import Any

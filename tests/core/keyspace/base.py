@@ -1,7 +1,5 @@
 """A state machine with its state in memory."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -3,8 +3,6 @@
 ``python -m tests.core.keyspace.etcd --count 100000`` compares more of them than the tests do.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import random

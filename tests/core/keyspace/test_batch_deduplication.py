@@ -1,7 +1,5 @@
 """Each batch of a proposer applies at most once."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase

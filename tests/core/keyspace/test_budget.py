@@ -1,7 +1,5 @@
 """The budgets of transactions, log entries and queries."""
 
-from __future__ import annotations
-
 from tests.core.keyspace.base import KeyspaceTestCase
 from tests.support.memory_state import MemoryState
 from uring.core.keyspace import (

@@ -1,7 +1,5 @@
 """Batches of commands as bytes."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow

@@ -1,7 +1,5 @@
 """Transactions have the same results as in etcd."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.core.keyspace.etcd import compare

@@ -1,7 +1,5 @@
 """The fast code for the most frequent requests, compared with the code for all of them."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """The history of changes: old revisions, compaction, and the size of the records."""
 
-from __future__ import annotations
-
 from itertools import islice
 from random import Random
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Keys and ranges; tests.core.keyspace.test_etcd compares them with etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Leases, and the keys that are attached to them."""
 
-from __future__ import annotations
-
 from tests.core.keyspace.base import KeyspaceTestCase
 from uring.core.keyspace import leases, version_1
 from uring.core.keyspace.commands import (

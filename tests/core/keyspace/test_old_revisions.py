@@ -1,7 +1,5 @@
 """Reads at old revisions skip the history of other keys, and the index changes no answer."""
 
-from __future__ import annotations
-
 from random import Random
 
 from msgspec.structs import replace

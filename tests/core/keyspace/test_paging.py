@@ -1,7 +1,5 @@
 """Cursors make the pages of a range cheaper, and change no answer."""
 
-from __future__ import annotations
-
 from random import Random
 
 from msgspec.structs import replace

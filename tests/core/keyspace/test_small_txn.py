@@ -1,7 +1,5 @@
 """The short path for small transactions, compared with the path for all of them."""
 
-from __future__ import annotations
-
 from random import Random
 from unittest.mock import patch
 

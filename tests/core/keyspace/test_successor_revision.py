@@ -1,7 +1,5 @@
 """The command that raises the revision."""
 
-from __future__ import annotations
-
 from tests.core.keyspace.base import KeyspaceTestCase
 from tests.support.commands import get, put
 from uring.core.auth.permissions import ADMIN, needed

@@ -1,7 +1,5 @@
 """Transactions and idempotency keys; test_etcd.py compares transactions with etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from hypothesis import given, settings

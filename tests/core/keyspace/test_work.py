@@ -1,7 +1,5 @@
 """Random requests around the limits cause bounded work, which the store counts independently."""
 
-from __future__ import annotations
-
 import hashlib
 
 from attrs import define

@@ -1,7 +1,5 @@
 """A ring in a state machine in memory."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.core.keyspace.base import KeyspaceTestCase

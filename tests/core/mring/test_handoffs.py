@@ -1,7 +1,5 @@
 """Handoffs between workers: each vnode always has one owner."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

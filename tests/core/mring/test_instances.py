@@ -1,7 +1,5 @@
 """Workers that return with another instance, and so without their data."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """The keeper and the doctor, when others have changed the keys of partitions."""
 
-from __future__ import annotations
-
 import json
 from unittest.mock import Mock, patch
 

@@ -1,7 +1,5 @@
 """A keeper that has just become the leader."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 from twisted.internet.task import Clock

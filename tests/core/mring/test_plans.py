@@ -1,7 +1,5 @@
 """The size of a ring, its nodes, and plans."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from hypothesis import given, settings

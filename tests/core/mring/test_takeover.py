@@ -1,7 +1,5 @@
 """Vnodes of workers that have ended, in rings that do not hold them."""
 
-from __future__ import annotations
-
 import zlib
 from itertools import product
 from typing import Any

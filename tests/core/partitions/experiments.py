@@ -1,7 +1,5 @@
 """Measures how a simulated fleet balances its load, and how it copes with crashes and kills."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import count
 

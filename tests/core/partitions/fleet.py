@@ -1,7 +1,5 @@
 """Many workers with the real client and the real keeper, in one process and on a Clock."""
 
-from __future__ import annotations
-
 from collections import Counter
 from heapq import heappop, heappush
 from itertools import count

@@ -6,8 +6,6 @@ With ``--prove`` (needs ortools) a solver that knows nothing of how we place is 
 change after which something clashes: could as few moves have led to a ring without clashes?
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import sys

@@ -1,7 +1,5 @@
 """Placement by the strategy "minimal": few moves, even loads, replicas on distinct nodes."""
 
-from __future__ import annotations
-
 from array import array
 from collections import Counter
 from itertools import product

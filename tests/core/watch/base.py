@@ -1,7 +1,5 @@
 """A watch hub on a simulated clock."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import put

@@ -1,7 +1,5 @@
 """Subscriptions that are behind share the pieces of the history."""
 
-from __future__ import annotations
-
 from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """The messages of subscriptions: live, behind, with a snapshot, and ended."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from tests.core.watch.base import HubTestCase

@@ -1,7 +1,5 @@
 """Large batches of events are sent in parts, and clients get the same as without that."""
 
-from __future__ import annotations
-
 import json
 from itertools import product
 

@@ -1,7 +1,5 @@
 """Run scripts from the command line: one line for each, and why it disagrees."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

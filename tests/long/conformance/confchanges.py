@@ -1,7 +1,5 @@
 """The configuration-change scripts: simple changes, entering and leaving joint configurations."""
 
-from __future__ import annotations
-
 from tests.long.conformance.datadriven import Directive
 from tests.long.conformance.describe import CHANGE_LETTERS, configuration, progress
 from uring.raft_node.raft.confchange import Changer, ConfChangeError, Configuration

@@ -1,7 +1,5 @@
 """Scripts in the format of cockroachdb/datadriven: a directive, ``----``, what it prints."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

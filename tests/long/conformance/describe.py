@@ -1,7 +1,5 @@
 """Values of the core as etcd prints them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import frozen

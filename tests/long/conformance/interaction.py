@@ -1,7 +1,5 @@
 """The interaction scripts: several cores driven through one command at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

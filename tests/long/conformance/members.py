@@ -1,7 +1,5 @@
 """One node of an interaction script: a core, its storage and an appending state machine."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from random import Random

@@ -1,7 +1,5 @@
 """The options of ``add-nodes``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from uring.raft_node.raft.settings import NO_LIMIT, RaftSettings

@@ -1,7 +1,5 @@
 """The output of a script, which can be silenced and indented."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """The quorum scripts: committed index and vote result of majorities, single and joint."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from tests.long.conformance.datadriven import Command, Directive

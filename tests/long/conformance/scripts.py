@@ -1,7 +1,5 @@
 """Finding scripts, running them and saying where one disagrees first."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Every script at hand must agree with the core, line by line."""
 
-from __future__ import annotations
-
 import io
 import tempfile
 from contextlib import redirect_stdout

@@ -1,7 +1,5 @@
 """The programs of Kubernetes that use its store, as processes on the loopback interface."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import subprocess

@@ -1,7 +1,5 @@
 """``uring copy`` from etcd to uring, and back to another etcd."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from base64 import b64encode

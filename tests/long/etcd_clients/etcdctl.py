@@ -1,7 +1,5 @@
 """Every command of etcdctl that uring supports, compared with its output for etcd."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from difflib import unified_diff

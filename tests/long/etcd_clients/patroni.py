@@ -4,8 +4,6 @@
 ``postgres``, because PostgreSQL refuses to run as root.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

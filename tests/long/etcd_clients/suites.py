@@ -4,8 +4,6 @@
 pytest-timeout, hypothesis, and the other packages that their tests import.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Real nodes under faults, for ``--minutes``; ``--seed N`` chooses the same faults again."""
 
-from __future__ import annotations
-
 import argparse
 import random
 import shutil

@@ -1,7 +1,5 @@
 """One run: a cluster, its clients, rounds of faults, and at the end everything is checked."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterable
 from functools import partial

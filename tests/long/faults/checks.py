@@ -5,8 +5,6 @@ all answers.  :func:`contradictions` searches for nothing: it compares intervals
 in words what cannot be.  They share no code, and neither knows how the server works.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import define

@@ -1,7 +1,5 @@
 """Clients that read and write a few hot keys: by REST, by WebSocket, and with repetitions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any, Protocol

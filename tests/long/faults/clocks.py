@@ -1,7 +1,5 @@
 """Wall clocks of single processes that jump; the machine's own is never touched."""
 
-from __future__ import annotations
-
 import os
 import sys
 from functools import cache

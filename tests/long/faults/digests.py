@@ -1,7 +1,5 @@
 """Compares the whole state of the replicas, including the parts that clients cannot read."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from tests.long.faults.nodes import STOP_SECONDS, Cluster

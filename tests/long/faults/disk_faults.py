@@ -1,7 +1,5 @@
 """Faults of disks: power cuts, no space, damaged files, directories copied at any instant."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

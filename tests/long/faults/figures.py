@@ -4,8 +4,6 @@ Somebody leads when writes are answered.  A time without a leader is the time be
 to writes, of whichever clients; with a dozen of them that is a few milliseconds otherwise.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 from collections.abc import Iterable

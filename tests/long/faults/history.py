@@ -1,7 +1,5 @@
 """The history of a run: calls, their answers and all other events, by one clock."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from random import Random

@@ -1,7 +1,5 @@
 """The common parts of all faults: the choice of nodes, the duration, and the record."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 from random import Random

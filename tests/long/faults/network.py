@@ -1,7 +1,5 @@
 """The addresses of the nodes: each in a network namespace on a bridge, or all on loopback."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable
 from shutil import which

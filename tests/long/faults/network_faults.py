@@ -1,7 +1,5 @@
 """Faults of the surroundings: partitions, lost and late packets, wall clocks that jump."""
 
-from __future__ import annotations
-
 import itertools
 
 from tests.long.faults.injector import SURROUNDINGS, Injector, kind

@@ -1,7 +1,5 @@
 """The cluster under test: slots with a network and a disk, and the nodes that live in them."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

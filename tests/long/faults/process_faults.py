@@ -1,7 +1,5 @@
 """Faults of processes: kills, pauses, restarts; and changes of who leads."""
 
-from __future__ import annotations
-
 from tests.long.faults.injector import PROCESSES, Injector, kind
 from tests.long.faults.nodes import Slot
 from uring.errors import UringError

@@ -1,7 +1,5 @@
 """The second checker: it finds what cannot be, and accuses nobody of what can."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

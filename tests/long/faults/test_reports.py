@@ -1,7 +1,5 @@
 """Figures and timeline of a run that was made up."""
 
-from __future__ import annotations
-
 from contextlib import redirect_stdout
 from io import StringIO
 from pathlib import Path

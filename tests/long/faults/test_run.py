@@ -1,7 +1,5 @@
 """Short runs with real processes: the tool itself works, and says what it could not do."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

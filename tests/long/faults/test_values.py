@@ -1,7 +1,5 @@
 """The values that are stored for short names, and read back."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.faults.values import BYTES_MAX, BYTES_MIN, answered, long, short

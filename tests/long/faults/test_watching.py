@@ -1,7 +1,5 @@
 """The comparison of the events of watches with the answers to clients."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """A page that shows a run: what was done to which node, who led, what clients were answered."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from html import escape

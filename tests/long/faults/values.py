@@ -1,7 +1,5 @@
 """Values from 20 bytes to 60 kB: the history and its checkers only keep their short names."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Watches that go on through all faults: every change once, in order, as the clients were told."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -6,8 +6,6 @@ resident memory of the flooded node back within ten percent of what it was, once
 gone, although all three keep some of what the well-behaved have written meanwhile.
 """
 
-from __future__ import annotations
-
 import resource
 from pathlib import Path
 from typing import Any

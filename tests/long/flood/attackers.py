@@ -3,8 +3,6 @@
 They use plain sockets in threads, as a stranger's script would.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """``tox -e fuzz``: coverage-guided fuzzing of every decoder by atheris, for some seconds each."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import sys

@@ -5,8 +5,6 @@ anything else is a fault.  What decodes and has an encoder must survive the way 
 ``good`` are encodings to begin with: from bytes that mean nothing a fuzzer hardly gets anywhere.
 """
 
-from __future__ import annotations
-
 import json
 import struct
 import zlib

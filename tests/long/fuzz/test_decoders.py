@@ -1,7 +1,5 @@
 """Arbitrary bytes, and good ones with damage, at every decoder."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase

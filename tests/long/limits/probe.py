@@ -1,7 +1,5 @@
 """A client that writes, reads and lists one key all the time, and notes its longest wait."""
 
-from __future__ import annotations
-
 import ctypes
 import multiprocessing
 import time

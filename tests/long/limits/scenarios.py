@@ -1,7 +1,5 @@
 """The largest requests.  Each scenario prepares its state, and yields what is to be measured."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

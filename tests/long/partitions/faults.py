@@ -1,7 +1,5 @@
 """Lets workers share partitions under many faults at once, and looks for two owners at a time."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -3,8 +3,6 @@
 All processes of a machine read the same monotonic clock.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import time

@@ -1,7 +1,5 @@
 """Starts worker processes quickly, by forking a process that has imported everything."""
 
-from __future__ import annotations
-
 import gc
 import json
 import os

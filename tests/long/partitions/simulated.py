@@ -1,7 +1,5 @@
 """Measures balancing and containment on a Clock: ``python -m tests.long.partitions.simulated``."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from itertools import product

@@ -1,7 +1,5 @@
 """A database that accepts only the jobs of the present owner, and notes those that it rejects."""
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The checks that are applied to the notes of workers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from twisted.trial.unittest import TestCase

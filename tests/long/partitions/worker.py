@@ -1,7 +1,5 @@
 """One worker process.  Its parent has imported all modules, and forks it."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import logging

@@ -1,7 +1,5 @@
 """A cluster, the workers that use it, and what they are doing."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Cuts the power of three large nodes during compactions and snapshots.  It needs root."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Reads from a node's data directory what the node is doing."""
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Starts the run from a backup, and notices if the backup's keys change."""
 
-from __future__ import annotations
-
 import hashlib
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Builds the cluster, cuts its power at the right moments, and checks what is left."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

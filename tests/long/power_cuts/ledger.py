@@ -6,8 +6,6 @@ order in which transactions with an unknown outcome are applied.  A value follow
 its writer, so that the ledger needs only a byte for each key.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from random import Random

@@ -1,7 +1,5 @@
 """Clients that write without a break: one with single keys, and on demand some with many."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

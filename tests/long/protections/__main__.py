@@ -3,8 +3,6 @@
 Bugs are planted in a copy of the source code, so that the processes of a test have them, too.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import re

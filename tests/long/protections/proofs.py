@@ -1,7 +1,5 @@
 """Which test must fail with which planted bug, and how."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.long.sim import bugs

@@ -1,7 +1,5 @@
 """The table of proofs; ``tox -e long -- protections`` runs them."""
 
-from __future__ import annotations
-
 from pkgutil import resolve_name
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """Runs schemathesis for long: python -m tests.long.schema --examples 200 --seeds 3 --nodes 3."""
 
-from __future__ import annotations
-
 import argparse
 import time
 from pathlib import Path

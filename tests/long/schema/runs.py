@@ -1,7 +1,5 @@
 """The options of schemathesis, and how its command is run."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

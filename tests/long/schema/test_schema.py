@@ -1,7 +1,5 @@
 """A short run of schemathesis, with all its checks, against a follower of a real cluster."""
 
-from __future__ import annotations
-
 from contrib import RaftClient
 from tests.end_to_end.base import ProcessTestCase
 from tests.long.schema.runs import (

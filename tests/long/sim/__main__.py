@@ -1,7 +1,5 @@
 """Run seeds: ``python -m tests.long.sim --seeds 1000``; replay one: ``--seed N --trace``."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

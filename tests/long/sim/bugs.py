@@ -8,8 +8,6 @@ checks that every patch still applies, and ``bin/test --all`` that a sample of t
 patch consists of a name, a function (``@``), and the lines to remove (``-``) and add (``+``).
 """
 
-from __future__ import annotations
-
 import inspect
 import textwrap
 from collections.abc import Iterable, Iterator

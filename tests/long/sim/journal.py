@@ -1,7 +1,5 @@
 """The file of a journal for the simulator, and what a node must find in it again."""
 
-from __future__ import annotations
-
 import struct
 from mmap import MAP_PRIVATE, mmap
 from random import Random

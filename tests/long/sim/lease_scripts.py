@@ -1,7 +1,5 @@
 """Scripts in which a lease is renewed while its end is near, and the leader changes."""
 
-from __future__ import annotations
-
 from random import Random
 
 from tests.long.sim.script_runner import Play, Script, ScriptRunner, between

@@ -4,8 +4,6 @@ Flushed batches are in tables, and survive a power cut.  Of the write-ahead log,
 synced, a power cut leaves any batches.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext

@@ -1,7 +1,5 @@
 """Limits of the product that no simulated cluster would reach, made small enough to be reached."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from random import Random

@@ -4,8 +4,6 @@ The search of Wing and Gong with Lowe's memory of states already tried.  An oper
 is unknown may take effect at any time after it was called, or never.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Literal
 

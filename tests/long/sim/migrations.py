@@ -5,8 +5,6 @@ nobody.  This follows the calm of a world, and replaces its cluster by clusters 
 which takes over all addresses.  Consensus is not checked any more.
 """
 
-from __future__ import annotations
-
 import io
 from contextlib import suppress
 from functools import partial

@@ -5,8 +5,6 @@ other.  Their commands are sometimes duplicated, and the copy arrives much later
 checks of that module, a last checkpoint never fails while its lease lasts.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Runs one seed, in the kind of world that its options name."""
 
-from __future__ import annotations
-
 import gc
 
 from tests.long.sim.jobs.world import JobWorld

@@ -6,8 +6,6 @@ keeps everything that was synced, any of the other sectors of the journal, any o
 of LevelDB, and any prefix of the changes to the names in a directory that were not synced.
 """
 
-from __future__ import annotations
-
 import errno
 import io
 import itertools

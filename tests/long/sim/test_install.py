@@ -1,7 +1,5 @@
 """A power cut at each access to the disk while a snapshot is received and installed."""
 
-from __future__ import annotations
-
 import contextlib
 from itertools import count
 from random import Random

@@ -1,7 +1,5 @@
 """The checker of histories: it can say yes, and above all it can say no."""
 
-from __future__ import annotations
-
 import itertools
 from random import Random
 from typing import Any

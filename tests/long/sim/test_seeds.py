@@ -1,7 +1,5 @@
 """Seeds that must pass."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from twisted.trial.unittest import SynchronousTestCase

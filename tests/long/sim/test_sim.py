@@ -1,7 +1,5 @@
 """Bugs that must be found, and runs that must not differ."""
 
-from __future__ import annotations
-
 import builtins
 import dis
 import gc

@@ -1,7 +1,5 @@
 """The real stores over a disk that forgets: log and state as one state machine, with power cuts."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from random import Random
 from typing import Any

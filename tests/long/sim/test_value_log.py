@@ -1,7 +1,5 @@
 """The value log over a disk that forgets: many short histories with power cuts."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from random import Random
 from unittest.mock import patch

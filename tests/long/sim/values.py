@@ -1,7 +1,5 @@
 """The files of the value log for the simulator."""
 
-from __future__ import annotations
-
 from random import Random
 from types import SimpleNamespace
 from typing import Any

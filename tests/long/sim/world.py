@@ -1,7 +1,5 @@
 """The scheduler: every node, message, write and client of one run, in one order, from one seed."""
 
-from __future__ import annotations
-
 import heapq
 import traceback
 from collections import Counter, deque

@@ -1,7 +1,5 @@
 """The notes of the participants, and the checks of them."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from pathlib import Path

@@ -3,8 +3,6 @@
 These workers are never killed, so each attempt must start exactly once.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import NamedTuple
 

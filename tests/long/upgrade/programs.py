@@ -1,7 +1,5 @@
 """Nodes that run either a release or this checkout."""
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 from pathlib import Path

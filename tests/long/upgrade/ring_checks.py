@@ -1,7 +1,5 @@
 """Keeps the vnodes of the ring workers moving, and checks their data."""
 
-from __future__ import annotations
-
 from tests.long.upgrade.ring_worker import SIZE, Files
 
 KINDS = ("stored", "received")

@@ -1,7 +1,5 @@
 """The steps of the upgrade: two nodes forward, both back, and then all three forward."""
 
-from __future__ import annotations
-
 import subprocess
 from collections import Counter
 from contextlib import ExitStack, closing

@@ -1,7 +1,5 @@
 """The checks of the upgrade notice each kind of fault."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

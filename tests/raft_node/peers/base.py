@@ -1,7 +1,5 @@
 """A mesh with a simulated clock, and the remote ends of its connections."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """A secret, a nonce and frames, for tests that play a peer's side of the handshake."""
 
-from __future__ import annotations
-
 from tests.raft_node.peers.base import LIMIT
 from uring.raft_node.peers.hello import Hello, HelloRefused, Proof, encode_hello
 from uring.raft_node.peers.shared_secret import NONCE_BYTES, Secret

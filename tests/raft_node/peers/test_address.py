@@ -1,7 +1,5 @@
 """Addresses and endpoint strings."""
 
-from __future__ import annotations
-
 from twisted.internet.address import IPv4Address
 from twisted.internet.endpoints import (
     TCP4ClientEndpoint,

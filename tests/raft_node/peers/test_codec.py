@@ -1,7 +1,5 @@
 """The encoding of entries and messages, and invalid bytes."""
 
-from __future__ import annotations
-
 import contextlib
 import typing
 from typing import Any

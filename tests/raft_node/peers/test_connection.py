@@ -1,7 +1,5 @@
 """A single connection: its hello, its frames and its limits."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.peers.base import LIMIT, MeshHarness, hello

@@ -1,7 +1,5 @@
 """The recorded problems of connections."""
 
-from __future__ import annotations
-
 from twisted.internet.task import Clock
 from twisted.logger import Logger
 from twisted.trial.unittest import SynchronousTestCase

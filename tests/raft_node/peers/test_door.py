@@ -1,7 +1,5 @@
 """One port for nodes, HTTP and WebSockets."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.address import IPv4Address

@@ -1,7 +1,5 @@
 """The first frame of a connection."""
 
-from __future__ import annotations
-
 import msgspec
 from hypothesis import given
 from hypothesis import strategies as st

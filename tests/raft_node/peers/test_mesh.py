@@ -1,7 +1,5 @@
 """The connections of a node with all others."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import NoReturn
 

@@ -1,7 +1,5 @@
 """Authentication by a shared secret."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.peers.base import LIMIT, MeshHarness, Wire, hello

@@ -1,7 +1,5 @@
 """Certificates of nodes, over real connections to the shared port."""
 
-from __future__ import annotations
-
 import random
 import shutil
 import socket

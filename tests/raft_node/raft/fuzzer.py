@@ -1,7 +1,5 @@
 """A seeded run of a cluster in which everything that may go wrong does, watched at every step."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 from typing import Any

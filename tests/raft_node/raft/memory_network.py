@@ -4,8 +4,6 @@ Every host has a core, a storage that survives restarts and a state machine that
 the entries applied.  Nothing happens by itself: tests tick, deliver and write.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from random import Random

@@ -1,7 +1,5 @@
 """A single core whose messages come from the test."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 from typing import Any, TypeVar, cast

@@ -1,7 +1,5 @@
 """Asynchronous storage writes (thesis 10.2.1), and the messages that wait for them (3.8)."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.raft.memory_network import Cluster

@@ -1,7 +1,5 @@
 """Many short, seeded schedules in which messages and nodes fail at random."""
 
-from __future__ import annotations
-
 import os
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """PreVote, leases and joint elections (thesis 4.2.3, 6.2, 9.6; paper, section 6)."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.raft.memory_network import Cluster

@@ -1,7 +1,5 @@
 """Logs that have diverged, because members were started with older copies of their disks."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.raft.single_core import SingleCore

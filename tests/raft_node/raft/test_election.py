@@ -1,7 +1,5 @@
 """Leader election: paper 5.1, 5.2 and 5.4.1."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.raft.memory_network import Cluster

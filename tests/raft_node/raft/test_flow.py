@@ -1,7 +1,5 @@
 """Flow control, limits, proposals and malformed messages."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """Membership changes: paper, section 6; thesis, chapter 4."""
 
-from __future__ import annotations
-
 import contextlib
 from copy import deepcopy
 

@@ -1,7 +1,5 @@
 """Quorums, windows, logs, storage and settings."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Linearizable reads: thesis 6.4 and paper, section 8."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.raft.memory_network import Cluster

@@ -1,7 +1,5 @@
 """Log replication and commitment: paper 5.3, 5.4.2, 5.4.3 and figure 2."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.raft.memory_network import Cluster

@@ -1,7 +1,5 @@
 """Snapshots: paper, section 7."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.raft.memory_network import Cluster

@@ -1,7 +1,5 @@
 """Leadership transfer (thesis 3.10)."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.raft.memory_network import Cluster

@@ -1,7 +1,5 @@
 """Records that are only appended, and the deletion of the oldest of them."""
 
-from __future__ import annotations
-
 from unittest.mock import patch
 
 from tests.raft_node.store.base import DirectoryTestCase, gather

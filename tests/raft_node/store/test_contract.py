@@ -1,7 +1,5 @@
 """The contract of the core's Storage, tested over memory and over LevelDB."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

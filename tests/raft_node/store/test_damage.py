@@ -1,7 +1,5 @@
 """Damaged files: whatever reads them returns what was written, or fails."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import closing
 from random import Random

@@ -1,7 +1,5 @@
 """Reading the old values of several keys from LevelDB at once."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests of uring.raft_node.store.directory: creation, identity, and every reason to refuse."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

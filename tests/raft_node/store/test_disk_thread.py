@@ -1,7 +1,5 @@
 """Tests of uring.raft_node.store.disk_thread, and of what a real full disk does to a store."""
 
-from __future__ import annotations
-
 import os
 import queue
 import subprocess

@@ -1,7 +1,5 @@
 """A disk that becomes full in the middle of any file: the store fails, and loses nothing synced."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Iteration over LevelDB, pending changes and transactions: its results, and the work it takes."""
 
-from __future__ import annotations
-
 import itertools
 from bisect import bisect_left, insort
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """The journal after a power cut, a failed sync, and a full turn."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterable

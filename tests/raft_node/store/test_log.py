@@ -1,7 +1,5 @@
 """Tests of uring.raft_node.store.log: batches, restarts, compaction, failure."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tests of uring.raft_node.store.manifest: which records a power cut has left incomplete."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 

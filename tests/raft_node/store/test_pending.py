@@ -1,7 +1,5 @@
 """Tests of writing the state behind: store/pending.py and its use by store/state.py."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 from unittest import mock

@@ -1,7 +1,5 @@
 """Power cuts with a real LevelDB: a directory opens again, and has all synced data."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Tests of uring.raft_node.store.state: transactions, restarts, durability, snapshots."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Records in memory: what they know, and what they forget."""
 
-from __future__ import annotations
-
 import random
 
 from twisted.trial.unittest import SynchronousTestCase

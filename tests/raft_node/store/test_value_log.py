@@ -1,7 +1,5 @@
 """The value log: where appended values are, and that a crash leaves no place without its value."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

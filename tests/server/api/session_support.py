@@ -1,7 +1,5 @@
 """A WebSocket session without a socket."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

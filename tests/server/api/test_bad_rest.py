@@ -1,7 +1,5 @@
 """Invalid REST requests: each case is answered, and others are still served."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Invalid input on a WebSocket: each case is answered, and others are still served."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.selection import slow

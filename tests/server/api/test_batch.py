@@ -1,7 +1,5 @@
 """Many commands in one message, over the WebSocket and over REST."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

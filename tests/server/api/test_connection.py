@@ -1,7 +1,5 @@
 """The end of client connections, without sockets."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.error import ConnectionAborted

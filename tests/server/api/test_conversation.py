@@ -1,7 +1,5 @@
 """The conversation of a WebSocket as a state machine: messages, answers, changes in any order."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any

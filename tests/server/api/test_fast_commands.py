@@ -1,7 +1,5 @@
 """The fast code for Put and Get on the WebSocket, compared with the code for all commands."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """The fast way through whole text frames agrees with RFC 6455 on everything it takes."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase

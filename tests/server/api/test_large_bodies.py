@@ -1,7 +1,5 @@
 """Responses that are sent as fast as the client reads them."""
 
-from __future__ import annotations
-
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """Every command of the WebSocket, well-formed and with one mistake."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from typing import Any

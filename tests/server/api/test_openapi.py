@@ -1,7 +1,5 @@
 """The OpenAPI description has all routes, and the responses are as it says."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

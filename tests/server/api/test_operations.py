@@ -1,7 +1,5 @@
 """The routes for monitoring: /metrics, /livez, /readyz, /cluster."""
 
-from __future__ import annotations
-
 import re
 
 from prometheus_client.parser import text_string_to_metric_families

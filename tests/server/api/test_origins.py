@@ -1,7 +1,5 @@
 """Pages of other origins that --allow-origin names, and those that it does not."""
 
-from __future__ import annotations
-
 from tests.support.http import SiteTestCase
 
 ADMIN = "https://admin.example"

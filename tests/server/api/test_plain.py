@@ -1,7 +1,5 @@
 """Requests that are served without twisted.web: which they are, and that nobody can tell."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Every route, as clients see it."""
 
-from __future__ import annotations
-
 from tests.support.http import SiteTestCase, complete, parse
 from uring.core.keyspace.commands import Compact
 from uring.errors import OutcomeUnknown, Overloaded, StillLearning, Unavailable

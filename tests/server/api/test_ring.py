@@ -1,7 +1,5 @@
 """The ring at both doors: pages, plans, handoffs, and what is refused."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.support.http import Response, SiteTestCase

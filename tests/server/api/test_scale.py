@@ -1,7 +1,5 @@
 """Many connections: what is done for each of them is done a few at a time."""
 
-from __future__ import annotations
-
 import gc
 from typing import Any, cast
 

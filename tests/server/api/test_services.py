@@ -1,7 +1,5 @@
 """Conditions, raw values, lists, transactions, leases over REST."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from urllib.parse import quote

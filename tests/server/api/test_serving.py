@@ -1,7 +1,5 @@
 """Requests to a node that does not know the newest tokens."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred
 
 from tests.server.api.etcd.base import EtcdTestCase

@@ -1,7 +1,5 @@
 """The WebSocket's conversation by plain calls, and the bounds that need no socket to be seen."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Sequence
 from typing import Any

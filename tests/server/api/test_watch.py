@@ -1,7 +1,5 @@
 """Watching over both doors: from a revision, with a snapshot, by prefix; and what is refused."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """The whole language of the WebSocket, over a real one."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """A site that serves watches, and a parser for its server-sent events."""
 
-from __future__ import annotations
-
 import msgspec
 
 from tests.support.commands import put

@@ -1,7 +1,5 @@
 """Sharing of the reactor thread among clients."""
 
-from __future__ import annotations
-
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """Writing to sockets without waiting for the reactor."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

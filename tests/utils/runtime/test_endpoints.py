@@ -1,7 +1,5 @@
 """Endpoints: their syntax, and names with several addresses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet import reactor as installed

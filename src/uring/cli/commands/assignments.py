@@ -1,7 +1,5 @@
 """The command ``uring assignments``."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

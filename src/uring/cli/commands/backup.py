@@ -1,7 +1,5 @@
 """The command ``uring backup``."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The command ``uring bench``."""
 
-from __future__ import annotations
-
 import math
 import os
 import re

@@ -1,7 +1,5 @@
 """The command ``uring cas``."""
 
-from __future__ import annotations
-
 import click
 
 from uring.cli import exit_codes

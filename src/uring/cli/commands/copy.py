@@ -1,7 +1,5 @@
 """The command ``uring copy``, which copies keys between clusters that serve etcd's API."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The command ``uring cron``."""
 
-from __future__ import annotations
-
 from queue import SimpleQueue
 from typing import Any, get_args
 

@@ -1,7 +1,5 @@
 """The command ``uring del``."""
 
-from __future__ import annotations
-
 import click
 
 from uring.cli import exit_codes

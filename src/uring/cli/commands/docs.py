@@ -1,7 +1,5 @@
 """The command ``uring docs``."""
 
-from __future__ import annotations
-
 import click
 
 from uring.cli import manual

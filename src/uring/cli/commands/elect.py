@@ -1,7 +1,5 @@
 """The command ``uring elect``."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import click

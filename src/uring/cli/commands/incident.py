@@ -1,7 +1,5 @@
 """The command ``uring incident``."""
 
-from __future__ import annotations
-
 import math
 import sys
 from pathlib import Path

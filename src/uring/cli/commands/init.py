@@ -1,7 +1,5 @@
 """The command ``uring init``."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

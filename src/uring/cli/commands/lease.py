@@ -1,7 +1,5 @@
 """The command ``uring lease``."""
 
-from __future__ import annotations
-
 import click
 
 from uring.cli.output import age, key_text, show, show_list

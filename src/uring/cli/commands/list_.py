@@ -1,7 +1,5 @@
 """The command ``uring list``."""
 
-from __future__ import annotations
-
 import click
 
 from uring.cli.commands.get import item_json, revision_option

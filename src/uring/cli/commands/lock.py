@@ -1,7 +1,5 @@
 """The command ``uring lock``."""
 
-from __future__ import annotations
-
 import logging
 from contextlib import suppress
 from queue import SimpleQueue

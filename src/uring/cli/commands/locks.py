@@ -1,7 +1,5 @@
 """The command ``uring locks``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The command ``uring put``."""
 
-from __future__ import annotations
-
 import os
 
 import click

@@ -1,7 +1,5 @@
 """The command ``uring recover``, for a lost quorum or lost admin tokens."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

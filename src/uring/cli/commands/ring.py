@@ -1,7 +1,5 @@
 """The command ``uring ring``, and its everyday subcommands."""
 
-from __future__ import annotations
-
 import math
 
 import click

@@ -1,7 +1,5 @@
 """The ``uring ring`` commands that preview a change, and apply it later."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, BinaryIO
 

@@ -1,7 +1,5 @@
 """The ``uring ring`` commands with which an admin decides about a ring's data."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The command ``uring ring restore``."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

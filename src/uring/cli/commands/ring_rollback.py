@@ -1,7 +1,5 @@
 """The command ``uring ring rollback``."""
 
-from __future__ import annotations
-
 import click
 
 from uring.cli.commands.ring_restore import BackupLocation, parse_before

@@ -6,8 +6,6 @@ processes.  When ``uring lock``, ``elect`` or ``cron`` runs as PID 1, it uses a 
 forward signals and reap orphans.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import shutil

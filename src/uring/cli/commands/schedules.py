@@ -1,7 +1,5 @@
 """The command ``uring schedules``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """The command ``uring token``."""
 
-from __future__ import annotations
-
 import click
 
 from uring.cli.output import show, show_list

@@ -1,7 +1,5 @@
 """The command ``uring txn``."""
 
-from __future__ import annotations
-
 from typing import IO, Any
 
 import click

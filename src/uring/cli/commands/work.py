@@ -1,7 +1,5 @@
 """The command ``uring work``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from threading import Semaphore

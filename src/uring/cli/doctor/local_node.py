@@ -1,7 +1,5 @@
 """Checks the ports, files and disk of a node on this machine, whether or not it is running."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shlex

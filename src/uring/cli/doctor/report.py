@@ -1,7 +1,5 @@
 """Prints the results of ``uring doctor``, as text or JSON."""
 
-from __future__ import annotations
-
 import shlex
 from statistics import median_high
 from typing import Any

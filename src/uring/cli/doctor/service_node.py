@@ -1,7 +1,5 @@
 """Checks the node of ``uring up -- COMMAND``, which only this machine can reach."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

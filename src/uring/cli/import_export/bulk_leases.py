@@ -1,7 +1,5 @@
 """Grants and reads leases in batches, to save requests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any

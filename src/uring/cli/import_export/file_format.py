@@ -6,8 +6,6 @@ suffix may have fewer digits.  Where these rules would be wrong, an export overr
 field running.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Iterator
 from typing import IO, Any

@@ -1,7 +1,5 @@
 """Stores the records for ``uring import``, batched into transactions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from attrs import define, field

@@ -5,8 +5,6 @@ omit a timer that was running or being set during the export, and without an ind
 would never run.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

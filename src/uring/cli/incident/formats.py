@@ -1,7 +1,5 @@
 """Renders an incident report as text or as a self-contained HTML file."""
 
-from __future__ import annotations
-
 import html
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Builds a cluster's history by merging the events that its nodes report."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Parses and validates node addresses, client names and image names from the command line."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Self

@@ -3,8 +3,6 @@
 On failure, the functions raise OSError, or ValueError with a message for the user.
 """
 
-from __future__ import annotations
-
 import shutil
 import stat
 from collections.abc import Iterator, Mapping

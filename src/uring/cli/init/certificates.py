@@ -4,8 +4,6 @@ The certificates include every extension that RFC 5280 requires, because Python 
 for them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """Generates a cluster folder that is also a Docker Compose project."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Adds entries to a Compose file that users may have edited, without changing its other lines."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from textwrap import indent

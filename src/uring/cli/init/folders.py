@@ -14,8 +14,6 @@ There is no separate index: everything known about the cluster is read back from
 The subclasses in ``compose.py`` and ``kubernetes.py`` add files for Docker Compose and Kubernetes.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 On failure, the functions raise OSError, or ValueError with a message for the user.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from uring.cli.init.atomic_writes import keep_out_of_git, rewrite_file, set_options, write_files

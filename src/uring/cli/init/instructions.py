@@ -1,7 +1,5 @@
 """Prints what ``uring init`` has written, and what to do next."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Generates a cluster folder with Kubernetes manifests."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from collections.abc import Mapping, Sequence

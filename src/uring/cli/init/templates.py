@@ -1,7 +1,5 @@
 """Templates for the files that ``uring init`` writes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from importlib.resources import files

@@ -1,7 +1,5 @@
 """The load generator's protocol-independent connection interface."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
@@ -15,7 +13,7 @@ from uring.utils.runtime.network import Network, Stream
 Kind: TypeAlias = Literal["read", "write"]
 Request: TypeAlias = tuple[Kind, Any]
 """A request's kind and its encoded form."""
-Sample: TypeAlias = tuple[Kind | UringError, float, int]
+type Sample = tuple[Kind | UringError, float, int]
 """A group of responses with the same outcome and latency: (kind or error, seconds, count)."""
 
 

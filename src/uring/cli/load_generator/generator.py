@@ -1,13 +1,10 @@
 """A closed-loop load generator: each client keeps a fixed number of requests in flight."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from itertools import islice
-from typing import TypeAlias
 
 from attrs import define, field
 
@@ -19,7 +16,7 @@ PAUSE_SECONDS = 0.1
 """How long a client waits after an error or a lost connection."""
 PROGRESS_STEPS = 1000
 
-Connect: TypeAlias = Callable[[float], Awaitable[LoadConnection]]
+type Connect = Callable[[float], Awaitable[LoadConnection]]
 """Opens a connection with the given timeout.  Each call tries the client's next endpoint."""
 PERCENTILES = (50.0, 90.0, 99.0, 99.9)
 

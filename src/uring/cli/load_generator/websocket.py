@@ -1,7 +1,5 @@
 """The load generator's connection for puts and gets over uring's WebSocket API."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from operator import countOf, itemgetter

@@ -1,7 +1,5 @@
 """Starts and stops a multi-node cluster on this machine."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path

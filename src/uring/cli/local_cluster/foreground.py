@@ -1,7 +1,5 @@
 """Runs a three-node cluster until Ctrl-C, for ``uring up`` without a command."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import shlex

@@ -1,7 +1,5 @@
 """Lets the cluster of ``uring up`` continue on other ports, unless it is a running one's copy."""
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path

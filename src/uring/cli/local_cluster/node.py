@@ -3,8 +3,6 @@
 Run it as a module or by its path, with the same arguments as ``twistd``.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

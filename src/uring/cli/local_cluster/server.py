@@ -1,7 +1,5 @@
 """Runs one node as a child process."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

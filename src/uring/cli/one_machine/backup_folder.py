@@ -4,8 +4,6 @@ A node leaves a mark in its backup folder, and records that among the user's ser
 that is on record but lacks the mark is missing, even if an empty mount point has its name.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The user's command, and the processes that outlive its main process."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -4,8 +4,6 @@ A deployment points a link such as ``current`` to each new release, so one spell
 folder can lead to a different folder at each start.  Each start is recorded under its spellings.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

@@ -10,8 +10,6 @@ It refuses for any of these *objections*:
 - The backup folder has backups, is unreadable, does not respond, or was in use and is gone.
 """
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The folder with the node's data and its token."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import time

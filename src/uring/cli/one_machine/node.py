@@ -1,7 +1,5 @@
 """Keeps the node running, on a socket that stays open between its processes."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

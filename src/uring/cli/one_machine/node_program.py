@@ -5,8 +5,6 @@ that it receives.  It stops when the socket closes.  Signals stay blocked, so th
 command's shutdown.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Warns about the places where a service's node loses its data, or exists twice."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Neither disk knows of the other, so only the user's records can show that.  A cl
 to the folder is accepted, because that is how a service moves to another machine.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -8,8 +8,6 @@ A signal does not say who else has received it.  So an idle process, the probe, 
 group.  Nobody has a reason to signal it alone: if it has received a signal, so has the command.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Starts the node and then the command, and stops the node after the command's last process."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Finds out whether a stopped node has anything that a service would miss."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Parses the nodes, weights and zones in the options of ``uring ring plan``."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

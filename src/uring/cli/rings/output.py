@@ -1,7 +1,5 @@
 """Prints rings: who holds each vnode, what still has to move, and what is wrong."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 

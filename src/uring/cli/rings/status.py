@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from attrs import frozen
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 HANDOFFS_MAX = 20_000
 """How many handoffs of "mring" are listed.  The node reads the whole ring for each page."""
 PAGE_HANDOFFS = 1000
-Warnings: TypeAlias = dict[Hashable, list[str]]
+type Warnings = dict[Hashable, list[str]]
 """Lines that say what is wrong, and which command helps.  A problem's key contains no counts."""
 
 

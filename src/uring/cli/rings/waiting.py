@@ -1,7 +1,5 @@
 """Waits until a ring's vnodes have moved, and shows the progress."""
 
-from __future__ import annotations
-
 import math
 import sys
 import time

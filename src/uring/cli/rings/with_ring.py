@@ -1,7 +1,5 @@
 """Decorators that give a command the option ``--ring``."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from typing import Any, TypeAlias

@@ -1,7 +1,5 @@
 """An item that is assigned to this worker."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Generic
 

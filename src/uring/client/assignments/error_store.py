@@ -1,7 +1,5 @@
 """Stores the last error of each item in a partition, so that other processes can see it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from uring.client.errors import is_transient

@@ -1,7 +1,5 @@
 """Runs the user's work function for one item, and restarts it for as long as the item is owned."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial

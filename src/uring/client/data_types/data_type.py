@@ -1,7 +1,5 @@
 """The ``data_type`` of a set of timers or items, which converts data to and from plain JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from functools import lru_cache
 from typing import Any, cast

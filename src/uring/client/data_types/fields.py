@@ -1,7 +1,5 @@
 """Reads the fields of a dataclass, or of a class of attrs, msgspec or pydantic."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Finds the types that a ``data_type`` is made of."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, NewType, TypeVar, get_args, get_origin, get_type_hints

@@ -1,7 +1,5 @@
 """Converts and validates pydantic's types.  pydantic is imported only if a program uses them."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from functools import lru_cache, partial

@@ -1,7 +1,5 @@
 """Refuses the recursive types on which msgspec or pydantic would crash, or never return."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import partial

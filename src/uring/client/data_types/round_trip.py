@@ -1,7 +1,5 @@
 """Compares a value with the one that a job would receive after the round trip through JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import date, datetime, timedelta
 from decimal import Decimal

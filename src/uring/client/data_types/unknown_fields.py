@@ -1,16 +1,14 @@
 """Ignores unknown fields even if a class forbids them, because newer code may have added them."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from copy import deepcopy
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
-_Field: TypeAlias = tuple[dict[str, Any], str]
+type _Field = tuple[dict[str, Any], str]
 """A JSON object, and one of its keys."""
 
 _PYDANTIC_ERRORS = ("extra_forbidden", "unexpected_keyword_argument")

@@ -1,7 +1,5 @@
 """Passes commands to the in-process engine, using the same session class as a node does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs the etcd engine in a client's event loop, from the first call until the client is closed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from uring.client.configuration import Configuration

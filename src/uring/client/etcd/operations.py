@@ -1,7 +1,5 @@
 """Runs the client's administrative calls in-process, using a node's own REST handlers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import uring

@@ -1,7 +1,5 @@
 """The transport for ``etcd://`` addresses, which sends calls to an in-process engine."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Sequence
 from copy import copy
 from functools import partial

@@ -1,18 +1,16 @@
 """Computes the delay between a job's failure and its retry."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Any, TypeAlias
+from typing import Any
 
 from uring.client.errors import InvalidType, InvalidValue
 from uring.core.recipes.argument_checks import check_seconds
 from uring.core.recipes.jobs.retry_and_crash_rules import retry_pause
 from uring.utils.backoff import backoff_delay
 
-Backoff: TypeAlias = (
+type Backoff = (
     tuple[float | timedelta, float | timedelta] | Callable[[int], float | timedelta] | None
 )
 """A (first, longest) pair of retry delays, or a function that maps a failure count to a delay."""

@@ -5,11 +5,9 @@ so each step has conditions that no longer hold once it is applied.  It stays pe
 succeeded, or one of its own conditions has failed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
-from typing import Any, TypeAlias
+from typing import Any
 
 from uring.client.calls.keys import KeyCalls
 from uring.client.errors import RETRY_SECONDS, is_transient, parsing
@@ -24,8 +22,8 @@ from uring.core.recipes.values import key_from_json
 from uring.errors import DiskFull, UringError
 from uring.utils.runtime.base import Condition
 
-Operations: TypeAlias = Sequence[dict[str, Any]]
-Found: TypeAlias = dict[str, Item]
+type Operations = Sequence[dict[str, Any]]
+type Found = dict[str, Item]
 OPERATIONS_MAX = 128
 """The maximum number of comparisons, and of operations, in a uring or etcd transaction."""
 CANDIDATES_MAX = 4 * OPERATIONS_MAX

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from uring.core.recipes.jobs.retry_and_crash_rules import SUSPECT_CRASHES
 from uring.utils.runtime.base import Cancellable, Condition, Runtime
@@ -11,7 +11,7 @@ from uring.utils.runtime.base import Cancellable, Condition, Runtime
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-Mark: TypeAlias = Callable[[bool], Awaitable[object]]
+type Mark = Callable[[bool], Awaitable[object]]
 """A callback that stores in the cluster whether a job is the only one running in its client."""
 DRAIN_SECONDS = 10.0
 """The maximum time that a job which must run alone waits for other running jobs to finish."""

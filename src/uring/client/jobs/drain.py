@@ -1,7 +1,5 @@
 """Logs what a stopping worker waits for, and limits that wait to its ``shutdown_timeout``."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

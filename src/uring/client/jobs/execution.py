@@ -1,7 +1,5 @@
 """Executes one attempt of a schedule's or timer's job, from its start to its result."""
 
-from __future__ import annotations
-
 import math
 import os
 import signal

@@ -3,17 +3,15 @@
 Once the job has run, a hook cannot change its outcome from failure to success, or vice versa.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack, contextmanager
-from typing import Any, TypeAlias
+from typing import Any
 
 from uring.client.jobs.log_filter import current_job
 from uring.client.jobs.run import RUN, Run, current_run
 
-OnError: TypeAlias = Callable[[BaseException], None]
+type OnError = Callable[[BaseException], None]
 """A callback that receives the job's exception before the hooks see it."""
 
 

@@ -1,7 +1,5 @@
 """An entry in the history of a schedule or a timer."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The result of a job's attempt, and helpers that classify the exceptions that jobs raise."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple, TypeAlias
 

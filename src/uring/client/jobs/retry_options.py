@@ -1,7 +1,5 @@
 """The options and exceptions that control how a job is retried."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from datetime import timedelta

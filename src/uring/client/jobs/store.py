@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import frozen
 
@@ -15,7 +15,6 @@ from uring.core.recipes.jobs.timer_store import SCANNED_MAX, Scan, Scanned, Vers
 from uring.core.recipes.transactions import compare, delete_op, get_op, put_op
 from uring.utils.runtime.base import Runtime, Task
 
-T = TypeVar("T")
 BULK_WINDOW = 8
 """The number of transactions that a bulk change sends concurrently."""
 
@@ -52,7 +51,7 @@ class ClientStore:
     def tries(self, subject: str) -> Iterator[ClientStore]:
         return (ClientStore(calls, self.runtime) for calls in self.calls._tries(subject))
 
-    async def map(self, work: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
+    async def map[T](self, work: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
         results = []
         running: deque[Task[T]] = deque()
         try:

@@ -3,13 +3,11 @@
 A holder's fencing token is the revision at which its key was created.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from attrs import define, field
 
@@ -20,9 +18,6 @@ from uring.core.recipes.transactions import as_list, compare, get_op, holds, put
 from uring.core.recipes.values import Value, key_from_json
 from uring.errors import Conflict
 from uring.utils.runtime.base import Condition, Future, Runtime, resolve
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class LockLost(Conflict):
@@ -147,7 +142,7 @@ class FencedKey:
         """
         return (await self.txn(then=[put_op(key, value)])).revision
 
-    async def run(self, work: Awaitable[T]) -> T:
+    async def run[T](self, work: Awaitable[T]) -> T:
         """Await the coroutine ``work``, and return its result.
 
         If the lock, partition or run is lost in the meantime, this method cancels ``work`` and
@@ -175,12 +170,14 @@ class FencedKey:
         self._raise_loss()
         return result
 
-    async def _begin(self, work: Awaitable[T]) -> T:
+    async def _begin[T](self, work: Awaitable[T]) -> T:
         """Await ``work``, or raise LockLost if the key was lost before this task could start."""
         self._raise_loss()
         return await work
 
-    async def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    async def to_thread[**P, T](
+        self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
+    ) -> T:
         """Call the blocking ``function`` in a separate thread, and return its result.
 
         Raises LockLost if :attr:`is_held` is False before the call, or becomes False during it.
@@ -191,7 +188,7 @@ class FencedKey:
         self._require_held()
         return await self.run(self._in_thread(partial(function, *args, **kwargs)))
 
-    async def _in_thread(self, function: Callable[[], T]) -> T:
+    async def _in_thread[T](self, function: Callable[[], T]) -> T:
         """Call ``function`` in a new thread, or raise LockLost if the key is lost before then."""
         while True:
             results = await self._runtime.to_thread(

@@ -6,8 +6,6 @@ block must also belong to the caller's context, because a pool can reuse one thr
 work.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextvars import ContextVar

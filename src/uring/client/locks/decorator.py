@@ -1,7 +1,5 @@
 """The implementation of the :meth:`uring.client.Client.locked` decorator."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The errors raised when a lock cannot be acquired."""
 
-from __future__ import annotations
-
 from uring.core.recipes.values import Value
 from uring.errors import Conflict, Unavailable
 

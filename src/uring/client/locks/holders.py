@@ -1,7 +1,5 @@
 """Finds out who holds a lock, and names the holders in an error message."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from uring.client.calls.keys import KeyCalls

@@ -13,8 +13,6 @@ Each message is a JSON object with a four-byte length prefix, and the receiver a
 interrupted transfer resumes there.  ``cluster`` is the ID of the sender's cluster.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple, Protocol

@@ -4,8 +4,6 @@ Each vnode has a *gate*.  Before a handoff, the gate *drains*: new blocks wait, 
 have exited and the gate can close.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager

@@ -18,8 +18,6 @@ commit, and ``copies.py`` then serves or drops the copy.  A fault of one vnode f
 vnode, so that it cannot hold up the rest of its batch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial

@@ -8,8 +8,6 @@ next batch.  After a failure, a vnode gets twice the timeouts, so that a slow vn
 eventually.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress

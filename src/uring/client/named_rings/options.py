@@ -1,7 +1,5 @@
 """Checks the arguments of ``Ring.join``."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The interface through which ``RingRouter`` takes part in its worker's life."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from uring.client.named_rings.membership import Membership

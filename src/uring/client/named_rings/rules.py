@@ -18,8 +18,6 @@ With ``hold=False``, a worker starts empty instead of reporting missing data, an
 copy.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ While a handoff waits for open blocks, it still admits *urgent* ones.  These are
 for which a handoff is waiting, so they would otherwise deadlock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import ContextVar

@@ -6,8 +6,6 @@ the current one.  Both are padded with spaces, which JSON ignores.  ``ring.json`
 and current, so a reader needs to know nothing of the spare.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 from contextlib import suppress

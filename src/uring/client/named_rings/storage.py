@@ -5,8 +5,6 @@ and ``has_data``, and tracks the calls that have not returned.  A ``FolderStorag
 such as loading from a backup, and offers that through a :class:`StorageLink`.
 """
 
-from __future__ import annotations
-
 import errno
 import inspect
 import math
@@ -16,7 +14,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from concurrent.futures import Future
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Any, NamedTuple, Protocol
 from weakref import WeakValueDictionary
 
 from uring.client.named_rings.errors import FilesInUse, StorageRefused
@@ -148,8 +146,7 @@ def links_loading(vnode: int) -> list[StorageLink]:
 
 # -- calling the program's storage -----------------------------------------------------------------
 
-T = TypeVar("T")
-Emit: TypeAlias = Callable[[bytes], Awaitable[None]]
+type Emit = Callable[[bytes], Awaitable[None]]
 HANGING_SECONDS = 6.0
 """How long a call may outlast its task before it is reported."""
 
@@ -267,7 +264,7 @@ class Storage:
         if (bind := binder_of(self._storage)) is not None:
             await self.in_thread(partial(bind, binding))
 
-    async def in_thread(self, function: Callable[[], T]) -> T:
+    async def in_thread[T](self, function: Callable[[], T]) -> T:
         return await self._runtime.to_thread(function, self._threads.run)
 
     async def find_data(self, vnodes: Iterable[int]) -> list[int]:
@@ -287,7 +284,7 @@ class Storage:
     ) -> Task[Any]:
         return self.occupy(name, vnode, partial(self._call, name, vnode, call), on_end)
 
-    def occupy(
+    def occupy[T](
         self, name: str, vnode: int, work: Callable[[], Awaitable[T]], on_end: Callable[[], None]
     ) -> Task[T]:
         """Keep the vnode busy while ``work`` runs."""

@@ -1,7 +1,5 @@
 """Refuses a storage that a worker could not use, before the worker joins."""
 
-from __future__ import annotations
-
 import inspect
 
 from uring.client.errors import InvalidType, InvalidValue

@@ -3,8 +3,6 @@
 These are a lost or replaced root, denied access, a full disk, and a missing backup.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import suppress

@@ -5,8 +5,6 @@ claim its vnodes.  Tasks wait for :class:`Changes` instead of polling, and work 
 is retried with backoff, and reported.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Iterator, Mapping
 

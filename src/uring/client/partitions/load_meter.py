@@ -4,8 +4,6 @@ The load is averaged over 80 seconds.  This window shrinks when the load changes
 to five minutes if the load comes in rare bursts.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from itertools import islice

@@ -1,7 +1,5 @@
 """A worker's status report, which lists the load of each partition and any failing partitions."""
 
-from __future__ import annotations
-
 from itertools import count
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The requests that ``uring partitions`` sends to inspect and control partition sets."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from uring.client.calls.cluster import ClusterCalls

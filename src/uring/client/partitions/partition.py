@@ -1,11 +1,9 @@
 """A partition that this worker owns."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, field
 
@@ -18,7 +16,6 @@ from uring.client.partitions.worker_problems import WorkerProblems
 from uring.core.recipes.partition_workers import release_op
 from uring.utils.runtime.base import Condition, Runtime
 
-T = TypeVar("T")
 LOAD_MAX = 1e100
 STUCK_SECONDS = 10.0
 """How long work may keep running after losing its partition before it is reported as stuck."""
@@ -101,7 +98,7 @@ class Partition(FencedKey):
     def _is_outdated(self) -> bool:
         return self._lease.is_outdated
 
-    async def run(self, work: Awaitable[T]) -> T:
+    async def run[T](self, work: Awaitable[T]) -> T:
         """Await the coroutine ``work``, and return its result.
 
         If the partition is lost in the meantime, this method cancels ``work`` and raises LockLost.

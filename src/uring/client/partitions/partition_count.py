@@ -1,7 +1,5 @@
 """Validates, stores and changes the number of partitions in a set."""
 
-from __future__ import annotations
-
 from uring.client.calls.keys import KeyCalls
 from uring.core.recipes.argument_checks import check_number
 from uring.core.recipes.assignments import count_max

@@ -1,7 +1,5 @@
 """Runs a partition's work, and offers the partition to another worker if it keeps failing."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, TypeAlias

@@ -5,8 +5,6 @@ has not accepted it, and all of its calls are waiting for their clients.  Only s
 are evicted.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 

@@ -1,7 +1,5 @@
 """Counts the file descriptors of this process."""
 
-from __future__ import annotations
-
 import errno
 import math
 import os

@@ -8,8 +8,6 @@ accepts the connections instead, or once it has nothing else to wait for.
 A server has one worker for each of its routers.  It stops when none of them needs it any longer.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from enum import Enum, auto

@@ -16,8 +16,6 @@ A loss interrupts everything immediately.
 loss, and ``interruptions.py`` to the calls that any of them has interrupted.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable
 from enum import Enum, auto

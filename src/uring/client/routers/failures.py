@@ -1,7 +1,5 @@
 """Describes the application's exceptions, whose messages can contain a stranger's or secret key."""
 
-from __future__ import annotations
-
 import traceback
 
 from uring.client.routers.secret_keys import SecretKey, redact, reveal

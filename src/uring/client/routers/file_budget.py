@@ -4,8 +4,6 @@ The descriptors are counted before a lifespan starts, and periodically, but neve
 a live key.  Nothing says which key has opened a file, so each is assumed to need the average.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sized
 from functools import partial

@@ -1,7 +1,5 @@
 """Interrupts uses, and cancels the calls that go on regardless."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

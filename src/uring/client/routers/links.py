@@ -13,8 +13,6 @@ side ends an exchange early by closing the connection.  An owner sends Goodbye o
 exchanges, and ignores all frames afterwards.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

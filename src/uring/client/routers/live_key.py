@@ -1,7 +1,5 @@
 """One ownership of a key in this process: its lifespan, and whatever uses it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Any, Literal, Protocol, TypeAlias

@@ -1,7 +1,5 @@
 """Ends the keys of a ``RingRouter``'s vnodes for their handoffs, as ``endings.py`` prescribes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -1,10 +1,8 @@
 """Checks the options of a router."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import frozen
 
@@ -20,7 +18,7 @@ from uring.core.recipes.argument_checks import (
 )
 from uring.core.recipes.routers import KEYS_MAX, name_problem
 
-Lifespan: TypeAlias = Callable[[Any], AbstractAsyncContextManager[Any]]
+type Lifespan = Callable[[Any], AbstractAsyncContextManager[Any]]
 """Called with the ``LiveKey``."""
 TIMEOUT_SECONDS_MIN = 0.01
 SUCCESSOR_SECONDS = 30

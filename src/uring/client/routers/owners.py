@@ -1,7 +1,5 @@
 """The interface between the middleware and a way of giving keys their owners."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from typing import NamedTuple, Protocol
 

@@ -1,7 +1,5 @@
 """Why a worker has not passed a request to the application."""
 
-from __future__ import annotations
-
 from typing import Literal, TypeAlias
 
 import msgspec

@@ -1,7 +1,5 @@
 """Deletes the records of keys that have ended.  A stop ends thousands, so they share requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 

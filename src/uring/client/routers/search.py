@@ -4,8 +4,6 @@ A rendezvous hash only proposes an owner.  The key's record decides, so a worker
 the key names the one that does.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import OrderedDict
 from functools import partial

@@ -1,7 +1,5 @@
 """Keeps a key that is a credential, such as a session's cookie, out of the cluster and the log."""
 
-from __future__ import annotations
-
 import re
 from typing import Self
 

@@ -3,8 +3,6 @@
 A key never returns to an earlier stage.  Its next ownership is another ``LiveKey``.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 

@@ -4,8 +4,6 @@ Servers show other programs' messages only from the level of warnings.  So a sto
 wait, or has lost anything, logs warnings.  A quick and clean one stays out of sight.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Hashable, Iterable

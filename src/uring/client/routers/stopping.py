@@ -1,7 +1,5 @@
 """Ends the keys of a worker that stops, as ``endings.py`` prescribes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection
 

@@ -3,8 +3,6 @@
 A session's *key* is a tag, a dot, and any text that tells the sessions of a process apart.
 """
 
-from __future__ import annotations
-
 import re
 
 from uring.core.recipes.routers import TAG_PATTERN

@@ -1,7 +1,5 @@
 """The requests, sockets and tasks that keep a key in this process."""
 
-from __future__ import annotations
-
 import math
 from abc import ABC, abstractmethod
 from typing import Literal, TypeAlias

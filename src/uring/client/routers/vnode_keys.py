@@ -1,7 +1,5 @@
 """The keys of a ring's worker.  Each one is an open block of its vnode."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 
 from uring.client.named_rings.errors import NotOwner

@@ -1,17 +1,15 @@
 """The base class of the blocking API, which forwards calls to the asynchronous implementation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from inspect import CORO_CREATED, getcoroutinestate
-from typing import Any, ClassVar, TypeAlias
+from typing import Any, ClassVar
 from weakref import WeakValueDictionary
 
 from uring.utils.runtime import sigterm
 from uring.utils.runtime.selector_loop import SelectorLoop
 from uring.utils.runtime.threaded import process_loop, run, start
 
-JobResult: TypeAlias = object
+type JobResult = object
 """The return type of a blocking job, whose result is ignored.
 
 Python's type system cannot express "anything but a coroutine", so type checkers accept an ``async

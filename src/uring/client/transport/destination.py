@@ -1,7 +1,5 @@
 """Where a client without endpoints sends its calls.  That can change while the client runs."""
 
-from __future__ import annotations
-
 from typing import NamedTuple, Protocol
 
 from uring.client.transport.token_source import TokenSource

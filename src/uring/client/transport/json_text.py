@@ -4,17 +4,15 @@ Users' arguments are encoded by the standard library, because msgspec would sile
 bytes and NaN.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
-from typing import Any, NoReturn, TypeAlias
+from typing import Any, NoReturn
 
 import msgspec
 
 from uring.client.errors import InvalidType
 
-Encode: TypeAlias = Callable[[Any], bytes]
+type Encode = Callable[[Any], bytes]
 
 
 def _refuse(value: object) -> NoReturn:

@@ -1,7 +1,5 @@
 """Detects whether the node at the other end of a connection is still alive."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

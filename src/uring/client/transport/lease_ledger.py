@@ -1,7 +1,5 @@
 """Keeps a client from using the leases of a previous cluster, whose IDs a new cluster reuses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

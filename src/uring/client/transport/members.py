@@ -8,8 +8,6 @@ It must also have a leader.  Otherwise, a member that was left over from a resto
 client from following its endpoints to the new cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import NamedTuple, Protocol

@@ -1,7 +1,5 @@
 """Multiplexes calls, watches and locks over one connection."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The requests that a transport sends, and their responses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple, Protocol, Self
 

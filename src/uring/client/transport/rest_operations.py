@@ -1,7 +1,5 @@
 """The calls that nodes offer only over REST, and their routes."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

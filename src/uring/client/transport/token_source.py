@@ -1,7 +1,5 @@
 """A client's access token, which may come from a file that is replaced while the client runs."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import NamedTuple
 

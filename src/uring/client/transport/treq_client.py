@@ -1,7 +1,5 @@
 """Sends requests through the treq client that was passed as ``Client(http=...)``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal
 
 from uring.client.problems import Problem
 from uring.client.watches.watch import Watch
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 GRACE_SECONDS = 2.0
 """How long a watch may be disconnected before ``health()`` says so.  This covers a failover."""
 
-Raises: TypeAlias = Literal["at_start", "if_locked_out", "never", "always"]
+type Raises = Literal["at_start", "if_locked_out", "never", "always"]
 
 
 class RecipeWatch(Watch):

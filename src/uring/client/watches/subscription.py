@@ -1,9 +1,7 @@
 """An iterable buffer of events, which is the base class of watches."""
 
-from __future__ import annotations
-
 from collections import deque
-from typing import Self, TypeVar
+from typing import Self
 
 from attrs import define, field
 
@@ -12,8 +10,6 @@ from uring.utils.runtime.base import Condition
 
 EVENTS_WAITING_MAX = 10_000
 """How many unread events a subscription buffers before it fails with Overloaded."""
-
-T = TypeVar("T")
 
 
 @define(eq=False)

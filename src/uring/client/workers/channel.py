@@ -12,12 +12,10 @@ The sender closes the connection after its commit.  The receiver can send Refusa
 A router's connection uses a channel only for the handshake.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import deque
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias
 
 import msgspec
 
@@ -105,7 +103,6 @@ class Piece(NamedTuple):
 Message: TypeAlias = (
     Challenge | Hello | Welcome | Offer | Accepted | Loaded | End | Received | Refusal
 )
-M = TypeVar("M", bound=Message)
 _DECODER: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
 
@@ -256,7 +253,7 @@ class Channel:
         self._queued -= size
         return frame
 
-    async def receive(self, kind: type[M]) -> M:
+    async def receive[M: Message](self, kind: type[M]) -> M:
         frame = await self.next_frame()
         if not isinstance(frame, kind):
             raise StepFailed(f"the peer has sent {type(frame).__name__} instead of {kind.__name__}")

@@ -1,7 +1,5 @@
 """Formats a job's exception and traceback for storage."""
 
-from __future__ import annotations
-
 import re
 import sysconfig
 import traceback

@@ -1,7 +1,5 @@
 """How two workers prove to each other that they know their ring's or their router's secret."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 

@@ -11,7 +11,7 @@ An attempt can fail in three ways:
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol
 
 from attrs import define, field
 
@@ -22,7 +22,6 @@ from uring.utils.runtime.base import Condition
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-T = TypeVar("T")
 REFUSED_SECONDS = 1.0
 GRACE_SECONDS = 3.0
 """How long a worker's requests may fail before it reports a problem.  This covers a failover."""
@@ -69,7 +68,7 @@ class JoinLoop:
     def __attrs_post_init__(self) -> None:
         self._stopped = Condition(self._context.runtime)
 
-    async def run(
+    async def run[T](
         self, attempt: Callable[[], Awaitable[T]], retried: type[Exception] = UringError
     ) -> T | None:
         """Return the result of the first attempt that succeeds, or None after :meth:`stop`."""

@@ -1,7 +1,5 @@
 """Checks the options of the port on which a worker accepts other workers."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import socket

@@ -1,7 +1,5 @@
 """The loop that restarts the user's work on a partition or an item, whatever it raises."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 

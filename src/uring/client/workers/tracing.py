@@ -3,15 +3,13 @@
 An error in an SDK is only logged.  It never makes a job fail, or prevents a timer from being set.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from contextvars import ContextVar
 from functools import partial, wraps
 from threading import RLock
-from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
+from typing import Any, Literal, NamedTuple, Protocol
 
 from uring.core.recipes.jobs.due_times import Timetable
 from uring.core.recipes.jobs.retry_and_crash_rules import Outcome
@@ -23,11 +21,11 @@ HEADERS_CHARACTERS_MAX = 1024
 CHAIN_MAX = 10
 """How many jobs in a row can continue one trace, if each of them was set by the one before."""
 
-Attributes: TypeAlias = dict[str, str | int]
-Headers: TypeAlias = dict[str, str]
-Trace: TypeAlias = dict[str, Headers]
+type Attributes = dict[str, str | int]
+type Headers = dict[str, str]
+type Trace = dict[str, Headers]
 """The trace context stored with a timer.  It maps each SDK's name to that SDK's headers."""
-SpanOutcome: TypeAlias = Outcome | Literal["snoozed"]
+type SpanOutcome = Outcome | Literal["snoozed"]
 
 _log = StandardLog()
 _OWN = "uring"
@@ -111,7 +109,7 @@ class Tracer(Protocol):
         """Return a context manager that discards new spans, unless they have an open parent."""
 
 
-Tracers: TypeAlias = dict[str, Tracer]
+type Tracers = dict[str, Tracer]
 
 
 def current_trace(tracers: Tracers) -> Trace | None:

@@ -1,7 +1,5 @@
 """Determines which role and keys a request needs, and whether a token grants them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from attrs import frozen

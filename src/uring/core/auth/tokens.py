@@ -17,8 +17,6 @@ ignored, and the previous tokens stay valid.  If the previous tokens are no long
 history, nobody has access until ``uring recover --admin-token`` adds a token.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re
@@ -61,7 +59,7 @@ INITIAL = "initial"
 RECOVERED = "recovered"
 """The name given to an admin token that is added on a node's machine, to regain access."""
 DAMAGED = "the stored tokens are damaged; run `uring recover --admin-token` on a node's machine"
-RecordBefore: TypeAlias = Callable[[bytes, int], bytes | None]
+type RecordBefore = Callable[[bytes, int], bytes | None]
 """Looks up a key's previous record.  See :func:`uring.core.keyspace.history.record_before`."""
 _ID = re.compile(r"[0-9a-f]{16}")
 

@@ -1,7 +1,5 @@
 """Findings about periodic backups."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Findings about a store that has outgrown a member's disk, backup folder or memory."""
 
-from __future__ import annotations
-
 import math
 import shlex
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Findings about certificates that have expired or will expire soon."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime

@@ -4,8 +4,6 @@ To *probe* an address is to request the status of the node there.  An address is
 operator passed it in, as opposed to one that was discovered through another node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Runs all checks on a :class:`ClusterView` and collects the findings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from statistics import median
 from typing import Any

@@ -1,7 +1,5 @@
 """Findings about disks that are slow or full."""
 
-from __future__ import annotations
-
 import shlex
 from statistics import median
 

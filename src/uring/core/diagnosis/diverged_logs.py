@@ -1,7 +1,5 @@
 """Findings about nodes that have stopped serving because their log conflicts with the cluster's."""
 
-from __future__ import annotations
-
 from uring.core.diagnosis.cluster_view import (
     Cluster,
     ProbeResult,

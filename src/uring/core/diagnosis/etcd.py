@@ -1,7 +1,5 @@
 """Findings about the etcd cluster that stores the data when uring runs with ``--engine``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 

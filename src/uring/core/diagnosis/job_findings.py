@@ -1,9 +1,7 @@
 """Runs all checks of jobs.  The doctor and the metrics share it, so no finding lacks a metric."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from attrs import evolve
 from msgspec.structs import replace
@@ -20,7 +18,7 @@ from uring.core.diagnosis.partitions_and_rings import (
 from uring.core.diagnosis.routers import routing_notices, unread_notices
 from uring.core.recipes.problems import ProcessProblems, ring_worker_subject
 
-Views: TypeAlias = Sequence[Mapping[str, Any]]
+type Views = Sequence[Mapping[str, Any]]
 
 
 class CheckedJob(NamedTuple):

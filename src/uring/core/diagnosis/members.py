@@ -1,7 +1,5 @@
 """Findings about the members of a cluster: no quorum, or a member that is down or lagging."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from uring.core.diagnosis.capacity import (

@@ -1,7 +1,5 @@
 """Findings about named rings, based on the response of GET /rings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The finding about a cluster that asks clients for tokens, but believes any node."""
 
-from __future__ import annotations
-
 from uring.core.diagnosis.cluster_view import Cluster
 from uring.core.diagnosis.findings import Finding, Kind
 

@@ -3,8 +3,6 @@
 Only processes that the current user may inspect can be identified.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from ipaddress import ip_address

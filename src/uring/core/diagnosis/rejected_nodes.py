@@ -4,8 +4,6 @@ A node is rejected if it is *wiped* (it restarted without its data), belongs to 
 not been added as a member, or is not trusted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import define, field

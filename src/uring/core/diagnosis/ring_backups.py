@@ -1,7 +1,5 @@
 """Findings about the backups that a named ring's workers make of their files."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any

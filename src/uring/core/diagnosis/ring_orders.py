@@ -1,7 +1,5 @@
 """Findings about the vnodes that a ring loads from its backup, and the files that they replace."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 

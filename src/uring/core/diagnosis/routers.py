@@ -1,7 +1,5 @@
 """Notices about all three routers.  Strangers can cause them, so they are never findings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

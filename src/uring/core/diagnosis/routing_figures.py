@@ -1,7 +1,5 @@
 """The figures that operators see of all three routers: those of each worker, and their total."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, TypedDict
 

@@ -1,7 +1,5 @@
 """Types and helpers for the callbacks that receive the results of engine requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias
 
@@ -14,11 +12,11 @@ Done: TypeAlias = Callable[[Sequence[Any]], None]
 """A callback that is called exactly once, with one result for each command or query, in order.  A
 result may be a :class:`~uring.errors.UringError`."""
 
-Check: TypeAlias = Callable[[Sequence[Any]], Sequence[UringError | None]]
+type Check = Callable[[Sequence[Any]], Sequence[UringError | None]]
 """A function that authorizes commands or queries against the current tokens, and returns an error
 or None for each.  The engine calls it if the tokens change while a request is in flight."""
 
-IsWanted: TypeAlias = Callable[[], bool]
+type IsWanted = Callable[[], bool]
 """A function that returns whether a read's client still waits.  It is called from any thread."""
 
 

@@ -1,7 +1,5 @@
 """A histogram with fixed buckets, for metrics."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 
 from attrs import define, field

@@ -1,7 +1,5 @@
 """Decides whether the release of a lock also revokes the lock's lease."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from uring.core.keyspace.records import CLIENT

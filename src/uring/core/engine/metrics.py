@@ -1,7 +1,5 @@
 """A node's metrics, stored as plain numbers so that they are cheap to update."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 
 from attrs import define, field

@@ -1,7 +1,5 @@
 """The lock with which conflicting requests on one node take turns."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Literal
 

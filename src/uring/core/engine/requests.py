@@ -1,7 +1,5 @@
 """Coroutine wrappers for the engine's callback-based commands and queries."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any

@@ -3,8 +3,6 @@
 The chart is divided into *steps* of STEP_SECONDS each.
 """
 
-from __future__ import annotations
-
 from array import array
 from itertools import pairwise
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Decodes requests within limits, and converts messages to and from etcd's JSON."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Constants and helpers for HTTP/2 frames (RFC 9113)."""
 
-from __future__ import annotations
-
 import struct
 from enum import IntEnum
 

@@ -4,8 +4,6 @@ At the end of this module, the protobuf package's classes replace the declaratio
 keyword arguments.  A missing nested message reads as an empty one: ``HasField`` tells them apart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import IntEnum
 

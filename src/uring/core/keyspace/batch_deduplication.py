@@ -19,8 +19,6 @@ From cluster version 4 on, a batch is also postponed if it overtakes an earlier 
 leader rejected or never received.
 """
 
-from __future__ import annotations
-
 import struct
 
 from uring.core.keyspace.state import Transaction

@@ -1,7 +1,5 @@
 """Key change events, which are delivered to watches and stored in the history."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TypeAlias
 

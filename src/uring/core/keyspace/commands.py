@@ -5,8 +5,6 @@ records.py).  A range covers the keys from ``key`` (inclusive) to ``end`` (exclu
 is empty, the range covers only ``key``.
 """
 
-from __future__ import annotations
-
 from typing import Any, Literal, TypeAlias
 
 from msgspec import Struct
@@ -357,6 +355,6 @@ class LeaseHolders(Struct, frozen=True):
     last: int
 
 
-Query: TypeAlias = Range | Txn | GetLease | GetLeases
+type Query = Range | Txn | GetLease | GetLeases
 """A read-only request.  A transaction counts as a query if it contains no writes."""
 Answer: TypeAlias = Any

@@ -1,7 +1,5 @@
 """Evaluates a transaction's comparisons, which decide which of its branches runs."""
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable, Iterator
 from typing import Any

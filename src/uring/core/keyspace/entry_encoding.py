@@ -1,7 +1,5 @@
 """Encodes and decodes log entries.  Each entry holds a batch of commands from one node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

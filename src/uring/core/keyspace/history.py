@@ -14,8 +14,6 @@ The changes are the keys' old and new records in MessagePack.  ``f`` is absent u
 compaction.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from functools import partial

@@ -4,8 +4,6 @@ Reads build the index in memory as they pass through the history, so it adds not
 a write.  It affects only speed, never results.
 """
 
-from __future__ import annotations
-
 import heapq
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence

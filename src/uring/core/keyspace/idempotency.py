@@ -22,8 +22,6 @@ The IDs of revoked and expired leases are also added to the queue, so that a lat
 Lock request cannot grant its lease again.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from collections.abc import Callable, Sequence

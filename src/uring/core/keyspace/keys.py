@@ -1,7 +1,5 @@
 """Reading, storing and deleting keys."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from operator import attrgetter
 

@@ -16,8 +16,6 @@ Leases use these keys:
 A TTL of 0 marks a lease that is revoked or expired, but whose keys are still being deleted.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 from itertools import islice, repeat

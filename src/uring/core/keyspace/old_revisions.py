@@ -1,7 +1,5 @@
 """Shows keys as they were at an old revision, by undoing the later changes in the history."""
 
-from __future__ import annotations
-
 import heapq
 from bisect import bisect_left
 from collections.abc import Iterator

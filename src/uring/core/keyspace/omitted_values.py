@@ -6,8 +6,6 @@ so all nodes omit them from the result.  The replying node then reads them again
 :func:`complete`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

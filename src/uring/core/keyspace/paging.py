@@ -6,8 +6,6 @@ from scratch for each page would take quadratic time, so a cursor saves them for
 Cursors also help with metrics, which regularly count large ranges in which few keys have changed.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from contextlib import AbstractContextManager, nullcontext

@@ -1,7 +1,5 @@
 """Runs read-only queries against a consistent view of the state, without using the log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Builds the query for the clients' keys that have a prefix."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from uring.core.keyspace.commands import Range

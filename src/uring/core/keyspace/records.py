@@ -8,8 +8,6 @@ revision (8 bytes), the version (4 bytes), an optional lease ID (8 bytes) and th
 ID is present only if the highest bit of the first byte is set.
 """
 
-from __future__ import annotations
-
 import struct
 
 from msgspec import Struct

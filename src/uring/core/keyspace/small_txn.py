@@ -9,8 +9,6 @@ release may take the other path for the same log entry.  The fast path never rej
 it falls back to the general path instead.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from uring.core.keyspace import comparisons, keys, leases

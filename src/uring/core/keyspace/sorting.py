@@ -1,7 +1,5 @@
 """Sorts long lists in a worker thread without starving the reactor thread of the GIL."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable
 from typing import Any

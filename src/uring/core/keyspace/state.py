@@ -1,7 +1,5 @@
 """The storage interface that the state machine needs: ordered keys, and transactions on them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Protocol
 

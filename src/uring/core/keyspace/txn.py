@@ -4,8 +4,6 @@ A transaction's work is counted as it runs.  If it exceeds a limit, its changes 
 before anyone can see them.  Checking the limits up front would mean reading everything twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from attrs import define, field

@@ -1,7 +1,5 @@
 """Static validation of transactions: the checks that do not depend on the state."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Set
 

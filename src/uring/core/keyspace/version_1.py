@@ -4,8 +4,6 @@ Replaying a log entry must always have the same effect, so these results must ne
 These rules limit each operation separately, but not the transaction as a whole.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from itertools import islice

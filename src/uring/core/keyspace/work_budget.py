@@ -4,8 +4,6 @@ Work is measured in keys and bytes rather than time, because every replica must 
 same point.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from sys import maxsize
 

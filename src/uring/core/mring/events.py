@@ -1,7 +1,5 @@
 """Derives the ring events that clients receive from changes to the ring's keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

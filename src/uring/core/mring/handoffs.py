@@ -5,8 +5,6 @@ transaction fails if the vnode has been reassigned in the meantime, or if either
 has lost its lease.
 """
 
-from __future__ import annotations
-
 from uring.core.keyspace.commands import Put, Txn
 from uring.core.mring import plans
 from uring.core.mring.model import Ring, RingWorker, encode_moved

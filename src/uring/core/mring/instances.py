@@ -5,8 +5,6 @@ data.  The keys ``instance/RING/NODE`` have no lease.  They are stored outside t
 which has only the keys that ``model.load`` knows.
 """
 
-from __future__ import annotations
-
 import shlex
 
 from attrs import frozen

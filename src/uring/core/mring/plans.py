@@ -4,8 +4,6 @@ A plan is computed from a snapshot of the ring.  The transaction that stores the
 ring's revision, so an outdated plan has no effect.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from array import array

@@ -1,7 +1,5 @@
 """Reassigns the vnodes of dead workers, unless the ring's ``hold`` setting is on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import define, field

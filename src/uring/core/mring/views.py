@@ -1,7 +1,5 @@
 """Builds the API's JSON representations of a ring."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 from typing import Any

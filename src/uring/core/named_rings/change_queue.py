@@ -4,8 +4,6 @@ After a move, every worker announces its progress at about the same time.  Each 
 ring's record and notifies all workers, so separate commits would cost the square of their number.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
@@ -17,7 +15,7 @@ from uring.errors import BadRequest
 
 Work: TypeAlias = Callable[[Draft], None]
 Commit: TypeAlias = Callable[[Work], Awaitable[None]]
-_Riders: TypeAlias = list[tuple[Work, Deferred[bool]]]
+type _Riders = list[tuple[Work, Deferred[bool]]]
 RIDERS_MAX = 50
 """Each one adds a comparison and a write to the transaction, and etcd allows only 127 of those."""
 

@@ -5,8 +5,6 @@ the generations that it has seen, so a late duplicate changes nothing.  A late a
 request to leave does take effect, until its worker corrects it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

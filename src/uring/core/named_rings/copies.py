@@ -3,8 +3,6 @@
 A worker names each vnode's token or its copy's ID, so a late duplicate changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

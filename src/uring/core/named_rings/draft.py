@@ -1,7 +1,5 @@
 """A changeable copy of a named ring, with the steps that several changes share."""
 
-from __future__ import annotations
-
 import heapq
 from array import array
 from collections import Counter

@@ -6,8 +6,6 @@ endpoints tell the two apart, except if the rebuilt cluster has new ones.  So th
 directory that it refuses, and an operator decides.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from uring.core.named_rings.draft import Draft

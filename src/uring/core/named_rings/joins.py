@@ -1,7 +1,5 @@
 """Decides whether a process may join a named ring, and what its directory reveals about it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from attrs import frozen

@@ -26,8 +26,6 @@ An order must not be carried out again over newer writes:
   opened it, the worker removes its copy state, instead of disputing the order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Previews and applies an operator's changes to the weights and the workers of a named ring."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Any
 

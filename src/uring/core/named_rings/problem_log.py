@@ -1,9 +1,6 @@
 """Writes the problems of rings to a node's log, because a dead worker cannot log its own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
-from typing import TypeAlias
 
 from attrs import define, field
 from twisted.internet.defer import Deferred
@@ -18,7 +15,7 @@ from uring.errors import UringError
 CHECK_SECONDS = 2.0
 LINES_MAX = 20
 """The maximum number of problems that one check logs.  The others wait for the next check."""
-_Key: TypeAlias = tuple[Kind, str, tuple[str, ...]]
+type _Key = tuple[Kind, str, tuple[str, ...]]
 
 
 @define(eq=False)

@@ -1,9 +1,7 @@
 """Finds the owners of suspended vnodes from the copy states that the workers report."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -22,7 +20,7 @@ from uring.core.recipes.rings.fields import base_generation, expand, lineage
 from uring.core.recipes.rings.record import NOBODY, Member, Vnode
 from uring.errors import BadRequest, Conflict
 
-CopyStates: TypeAlias = Mapping[Member, CopyState]
+type CopyStates = Mapping[Member, CopyState]
 """The reported copy states of one vnode."""
 
 _REPORT = msgspec.msgpack.Decoder(list[tuple[int, CopyState]])

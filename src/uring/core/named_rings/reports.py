@@ -1,7 +1,5 @@
 """Reads what the workers of named rings report about stuck work, backups and requests."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

@@ -1,11 +1,9 @@
 """Summarizes named rings for operators: who holds which vnodes, what moves, and what is stuck."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
-from typing import Any, Literal, NamedTuple, TypeAlias, TypedDict
+from typing import Any, Literal, NamedTuple, TypedDict
 
 from uring.core.diagnosis.findings import Finding
 from uring.core.diagnosis.named_rings import check_named_ring, ring_notices
@@ -30,7 +28,7 @@ from uring.core.recipes.rings.state import RingState
 from uring.core.recipes.worker_reports import BackupReport
 from uring.errors import Conflict
 
-Ranges: TypeAlias = list[list[int]]
+type Ranges = list[list[int]]
 FEW_ENTRIES = 500
 """Rings that have more runs and workers than this in total are summarized in a thread."""
 

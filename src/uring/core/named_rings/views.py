@@ -1,7 +1,5 @@
 """Presents a named ring in the model of "mring", so that both share their plans and replies."""
 
-from __future__ import annotations
-
 from array import array
 from typing import Any
 

@@ -5,8 +5,6 @@ load divided by its fair share, so 1.0 is perfectly balanced.
 :mod:`uring.core.partitions.crash_isolation` explains suspects and trials.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import Counter
 from collections.abc import Mapping, Sequence, Set

@@ -23,8 +23,6 @@ many more crashes before they have to wait, unless their owners crash immediatel
 them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from math import ceil

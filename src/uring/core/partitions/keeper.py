@@ -9,8 +9,6 @@ Load reports do not trigger an assignment immediately.  They are handled in the 
 rebalancing pass that runs at most every ``ROUND_SECONDS``.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from functools import partial

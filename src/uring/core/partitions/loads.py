@@ -8,8 +8,6 @@ load, which is used only for display.
 A worker's *fullness* is its load divided by its fair share of the total load.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from statistics import fmean
 

@@ -1,7 +1,5 @@
 """A log of recent partition moves and their reasons, kept in ``keeper/moves`` for display."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from typing import Literal, TypeAlias
 

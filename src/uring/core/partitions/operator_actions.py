@@ -5,8 +5,6 @@ fails if the keys have changed since.  The keeper then moves the partitions acco
 commands are idempotent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 import msgspec

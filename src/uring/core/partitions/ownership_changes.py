@@ -8,8 +8,6 @@ If another client has edited the keys so that a partition has several owners, al
 The partition is then reassigned, so that its new owner has the highest fencing token.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from itertools import chain

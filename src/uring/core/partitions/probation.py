@@ -13,8 +13,6 @@ A probation lasts until the worker has run for longer than it did before its las
 skipped if no other worker can take the partitions.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from itertools import islice
 

@@ -10,20 +10,17 @@ A chain must not change the total number of moves in the rebalance.  A step may 
 would have stayed, but only if another step returns a vnode to its original owner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import TypeAlias
 
 from attrs import define
 
 from uring.core.placement.replica_conflicts import PlacementState
 from uring.core.placement.shares import owned
 
-Steps: TypeAlias = tuple[tuple[int, int], ...]
+type Steps = tuple[tuple[int, int], ...]
 """A sequence of reassignments, each as (vnode, new owner's slot)."""
 
-_Place: TypeAlias = tuple[int, int]
+type _Place = tuple[int, int]
 """A state of the search: (slot of the node that currently has one vnode too many, change in the
 rebalance's total number of moves so far)."""
 

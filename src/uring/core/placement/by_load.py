@@ -9,8 +9,6 @@ A move takes a partition from a *giver* to a *taker*.  All algorithms here are g
 moving one heavy partition to moving many light ones, because every move interrupts work.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Collection, Iterable, Mapping, Sequence
 

@@ -13,8 +13,6 @@ neighbours could never take over any of the node's vnodes without a clash.  To p
 rounds are shuffled afterwards.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Mapping, Sequence
 from itertools import chain

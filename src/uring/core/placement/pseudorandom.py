@@ -1,7 +1,5 @@
 """A seeded pseudorandom number generator that gives the same numbers on every replica."""
 
-from __future__ import annotations
-
 
 class Sequence64:
     """A linear congruential generator with the constants of Knuth's MMIX."""

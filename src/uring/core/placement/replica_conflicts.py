@@ -6,8 +6,6 @@ nodes in total.  Two vnodes therefore *clash* if they have the same owner and ar
 provided that there are enough zones to avoid it.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -7,8 +7,6 @@ To give every replica the same result, all arithmetic uses integers, and ties ar
 order in which the nodes were added.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -20,7 +18,7 @@ from attrs import frozen
 NOBODY = 0xFFFF
 """The placeholder slot for a vnode that has no owner."""
 
-Owners: TypeAlias = "array[int]"
+type Owners = "array[int]"
 Moves: TypeAlias = dict[int, int]
 """Maps each moved vnode to the slot of its new owner."""
 

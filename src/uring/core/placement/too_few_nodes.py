@@ -10,8 +10,6 @@ The new node takes that whole class, which is exactly the surplus that the other
 away.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Validates the name and the numbers of a rate limit."""
 
-from __future__ import annotations
-
 import math
 from datetime import timedelta
 

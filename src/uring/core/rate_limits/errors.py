@@ -1,7 +1,5 @@
 """The exception with which a rate limit refuses a call."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from uring.core.recipes.argument_checks import check_seconds, check_text

@@ -3,8 +3,6 @@
 A *time slot* is the time at which the rate limit allows a call.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -5,8 +5,6 @@ shortly before that time.  Until then, the caller waits in this local queue, whi
 no cost.  An unused slot goes to the next caller, or is refunded.
 """
 
-from __future__ import annotations
-
 import math
 from copy import copy
 from typing import Any

@@ -1,12 +1,10 @@
 """Reads and writes the state of rate limits, sending one transaction at a time for each limit."""
 
-from __future__ import annotations
-
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from copy import copy
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple
 
 from attrs import define
 from msgspec.structs import replace
@@ -19,8 +17,7 @@ from uring.errors import Conflict
 from uring.utils.runtime.base import Future, Runtime, resolve
 from uring.utils.runtime.single_flight import SingleFlight
 
-T = TypeVar("T")
-Update: TypeAlias = Callable[[State, "Now"], tuple[State, T]]
+type Update[T] = Callable[[State, "Now"], tuple[State, T]]
 """A function that returns the new state and a result.  It may be retried, so it must be pure."""
 
 IDLE_SECONDS = 4
@@ -104,7 +101,7 @@ class Storage[Calls](ABC):
     def _now(self) -> Now:
         return Now(self._runtime.wall_time(), self._runtime.seconds())
 
-    async def update(self, name: str, update: Update[T]) -> T:
+    async def update[T](self, name: str, update: Update[T]) -> T:
         """Atomically apply ``update`` to the state of the limit ``name``, and return its result.
 
         Raises UringError if the request fails.

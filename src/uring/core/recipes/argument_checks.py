@@ -1,7 +1,5 @@
 """Validates the arguments of a call before anything is sent, stored or acquired."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 from typing import Any

@@ -13,8 +13,6 @@ power of two, all items of one partition therefore share a key prefix.  No key d
 partition count, so items survive a resize and can be imported into any cluster.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from typing import Any

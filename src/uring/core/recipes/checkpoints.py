@@ -1,7 +1,5 @@
 """The keys of the checkpoints that ``uring work`` stores for its commands."""
 
-from __future__ import annotations
-
 ITEMS = "checkpoints/items/"
 PARTITIONS = "checkpoints/partitions/"
 PREFIXES = (ITEMS, PARTITIONS)

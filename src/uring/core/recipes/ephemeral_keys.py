@@ -10,8 +10,6 @@ shown, and expires with its worker's placeholder.  A ring's report is unchanged,
 record, unless a worker or lock shares its lease.
 """
 
-from __future__ import annotations
-
 import re
 
 from uring.core.recipes import problems, routers

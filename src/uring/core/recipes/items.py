@@ -1,7 +1,5 @@
 """Adding and removing items, and the fencing of their owners.  ``assignments.py`` has the keys."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -13,8 +13,6 @@ limits of all older keys.  The strictest limit therefore always applies, and no 
 another.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Iterable

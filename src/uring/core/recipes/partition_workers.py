@@ -4,8 +4,6 @@ A Python worker sends these transactions itself.  For a worker that uses the Web
 ``Work``, a node does.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping
 from typing import Any, Literal, TypeAlias

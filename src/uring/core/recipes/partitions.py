@@ -23,8 +23,6 @@ named ``jobs``, they begin with ``partitions/jobs/``:
   The guarantee of one owner per partition depends on none of these keys.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 A process's key, ``problems/LEASE``, exists only while some of its work is stuck.
 """
 
-from __future__ import annotations
-
 from typing import Literal, TypeAlias
 
 from uring.core.recipes.stored_json import Stored
@@ -20,7 +18,7 @@ FAILING_STEP = "keeps failing"
 """How a ring worker's report begins if it cannot send a vnode, or cannot open or drop one."""
 _STUCK_WITHOUT_TOPIC = ("has a stuck handoff", "keeps failing")
 """The same for a ``RingMember``, whose reports have no topic.  These texts can never change."""
-Topic: TypeAlias = Literal["", "stuck", "kept", "backup", "disk"]
+type Topic = Literal["", "stuck", "kept", "backup", "disk"]
 """The topic of a ring worker's report: a stuck handoff or step, a kept copy, its backup or disk."""
 ProblemKind: TypeAlias = Literal["cluster", "database", "outbox", "worker", "clock", "divergence"]
 

@@ -4,8 +4,6 @@ A hint is a read of a key that never exists, so it has no effect on etcd.  The k
 that the transaction writes, so the same access token covers it.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from uring.core.recipes.jobs import timers

@@ -1,7 +1,5 @@
 """Lenient decoding of stored JSON, which a later release or another program may have written."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from functools import cache
 from typing import Any, Protocol, Self, cast

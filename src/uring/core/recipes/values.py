@@ -1,7 +1,5 @@
 """Converts keys and values to and from their JSON representation."""
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 from typing import Any, TypeVar
 

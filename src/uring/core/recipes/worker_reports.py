@@ -4,12 +4,10 @@ A report that cannot be written harms nothing, and a missing one means that the 
 unknown.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from heapq import nsmallest
-from typing import Annotated, Literal, Protocol, TypeAlias, TypeVar, get_args
+from typing import Annotated, Literal, Protocol, TypeAlias, get_args
 
 from msgspec import Meta
 from msgspec.structs import replace
@@ -34,14 +32,13 @@ TOO_MANY = "there are more reports than can be read"
 Route: TypeAlias = Literal["local", "forwarded", "keyless", "rejected", "unavailable", "failed"]
 """Where a request has gone."""
 ROUTES: tuple[Route, ...] = get_args(Route)
-NoticeKind: TypeAlias = Literal["pattern", "cookies", "blocked", "silent"]
+type NoticeKind = Literal["pattern", "cookies", "blocked", "silent"]
 """The kind "blocked" is about the worker's own event loop, and "silent" about another worker's."""
 
-N = TypeVar("N", int, float)
-_Seconds: TypeAlias = Annotated[float, Meta(ge=0, le=1e12)]
-_Rate: TypeAlias = Annotated[float, Meta(ge=0, le=1e12)]
-_Count: TypeAlias = Annotated[int, Meta(ge=0, le=1 << 53)]
-_Key: TypeAlias = Annotated[str, Meta(max_length=KEY_LENGTH)]
+type _Seconds = Annotated[float, Meta(ge=0, le=1e12)]
+type _Rate = Annotated[float, Meta(ge=0, le=1e12)]
+type _Count = Annotated[int, Meta(ge=0, le=1 << 53)]
+type _Key = Annotated[str, Meta(max_length=KEY_LENGTH)]
 
 
 def overdue_seconds(interval: float) -> float:

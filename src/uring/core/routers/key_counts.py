@@ -3,8 +3,6 @@
 Besides those records, a lease has the worker's own key, and usually its report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from uring.core.engine.interface import Engine

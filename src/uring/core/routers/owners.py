@@ -1,7 +1,5 @@
 """Tells an operator which worker owns a router's key or session."""
 
-from __future__ import annotations
-
 import re
 from typing import TypedDict
 

@@ -1,7 +1,5 @@
 """Reads the reports of the workers of routers and rings, with the client's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from attrs import Factory, define

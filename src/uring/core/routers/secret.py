@@ -1,7 +1,5 @@
 """Creates and reads the secret that a router's workers prove to each other."""
 
-from __future__ import annotations
-
 import os
 
 from uring.core.auth.permissions import ROUTER_SECRETS

@@ -3,8 +3,6 @@
 Summaries never read the records of keys, of which each worker can have thousands.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Any, NamedTuple, TypedDict

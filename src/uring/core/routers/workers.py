@@ -1,7 +1,5 @@
 """Reads the keys with which a router's workers register, for operators."""
 
-from __future__ import annotations
-
 import time
 from typing import TypedDict
 

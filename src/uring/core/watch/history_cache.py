@@ -6,8 +6,6 @@ names, a watch can skip the pieces that do not match its prefix, and has to relo
 that do.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import count

@@ -4,8 +4,6 @@ A *live* subscription is up to date, and receives each change as it is applied. 
 subscription catches up by reading the change history in chunks, called *pieces*.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice, repeat, tee

@@ -4,8 +4,6 @@ A single revision can contain 10,000 events and 32 MiB.  Encoding all of it in o
 the reactor for half a second.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """An index of the live subscriptions by key prefix."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Keeps the latest changes in memory, so that briefly interrupted watches need no disk read."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import groupby

@@ -1,10 +1,8 @@
 """The types that describe a watch, its receiver, and its progress."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from enum import Enum
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from attrs import define, field, frozen
 from msgspec import Struct
@@ -12,7 +10,7 @@ from msgspec import Struct
 from uring.core.keyspace.changes import Change, Event
 from uring.errors import UringError
 
-Pieces: TypeAlias = Iterator[tuple[Sequence[Any], bool]]
+type Pieces = Iterator[tuple[Sequence[Any], bool]]
 """An iterator over a snapshot, which yields (items, whether this is the last chunk)."""
 FAILED = (
     "the watch has failed, and the reason was logged; if it fails again at the same revision, "

@@ -1,7 +1,5 @@
 """Timeouts for watches that wait too long, or whose clients read too slowly."""
 
-from __future__ import annotations
-
 from uring.core.watch.subscription import Mode, Subscription
 from uring.errors import Overloaded, Unavailable, UringError
 

@@ -1,7 +1,5 @@
 """Sends etcd API calls to whichever member can serve them, with failover, retries and login."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import copy
 from functools import partial
@@ -19,7 +17,7 @@ from uring.etcd_engine.address import EtcdAddress
 from uring.etcd_engine.grpc import errors
 from uring.etcd_engine.grpc.connection import ClientCall, Dialer, GrpcConnection
 from uring.etcd_engine.grpc.errors import CallFailed, Kind, LoginFailed, Refusal
-from uring.etcd_engine.grpc.methods import AUTHENTICATE, RANGE, Method, R
+from uring.etcd_engine.grpc.methods import AUTHENTICATE, RANGE, Method
 from uring.etcd_engine.translation import Translation
 from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import Runtime, Task, resolve
@@ -117,7 +115,7 @@ class Channel:
 
     # -- calls -----------------------------------------------------------------------------------
 
-    async def call(
+    async def call[R: m.Response](
         self,
         method: Method[R],
         request: Message,
@@ -175,7 +173,7 @@ class Channel:
             await self._runtime.sleep(pause)
             retries += 1
 
-    async def call_at(self, endpoint: str, method: Method[R], request: Message) -> R:
+    async def call_at[R: m.Response](self, endpoint: str, method: Method[R], request: Message) -> R:
         """Send ``request`` to one member, without failover.
 
         Raise Refusal if etcd rejects the call, and Unavailable if the member cannot serve it.
@@ -226,7 +224,7 @@ class Channel:
                 connection.retire()
             connection.interrupt("another call has failed there")
 
-    async def _attempt(
+    async def _attempt[R: m.Response](
         self,
         endpoint: str,
         method: Method[R],
@@ -312,7 +310,7 @@ class Channel:
         else:
             self._verified.discard(connection)
 
-    async def _exchange(
+    async def _exchange[R: m.Response](
         self,
         connection: GrpcConnection,
         method: Method[R],
@@ -422,7 +420,7 @@ class Channel:
             raise LoginFailed(f"{self._login.name!r} cannot log in to etcd: {problem}") from None
 
 
-def _response(method: Method[R], messages: list[bytes]) -> R:
+def _response[R: m.Response](method: Method[R], messages: list[bytes]) -> R:
     try:
         response = method.response.FromString(messages[0])
     except IndexError, DecodeError:

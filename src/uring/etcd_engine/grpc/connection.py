@@ -1,7 +1,5 @@
 """An HTTP/2 connection (RFC 9113) to one etcd member.  Each gRPC call is one stream."""
 
-from __future__ import annotations
-
 import ssl
 import struct
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Errors are recognised by their message, because the status codes differ between 
 example, a learner responds with UNAVAILABLE in etcd 3.5, but with FAILED_PRECONDITION in 3.6.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from uring import errors

@@ -1,14 +1,9 @@
 """The gRPC methods of etcd's API that uring calls."""
 
-from __future__ import annotations
-
-from typing import TypeVar
 
 from attrs import frozen
 
 from uring.core.etcd_protocol import messages as m
-
-R = TypeVar("R", bound=m.Response)
 
 
 @frozen

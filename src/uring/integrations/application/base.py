@@ -1,13 +1,11 @@
 """What a framework provides to the job application, and the operations that span all sets."""
 
-from __future__ import annotations
-
 import inspect
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import Any, ClassVar, TypeVar, cast
+from typing import Any, ClassVar, cast
 
 from uring.client import Health
 from uring.client.signatures import accepts
@@ -20,8 +18,6 @@ from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import Row
 from uring.integrations.sql.pending_cancellations import OutboxReader
 from uring.integrations.sql.table_access import Access
-
-T = TypeVar("T")
 
 
 class Application[B: Backend](ABC):
@@ -55,7 +51,7 @@ class Application[B: Backend](ABC):
         self.context = backend.context
         self._outbox_readers: dict[Backend, OutboxReader] = {}
 
-    def wait(self, result: T) -> T:
+    def wait[T](self, result: T) -> T:
         """Wait for ``result`` if it is awaitable.  It is typed as the blocking client's result."""
         return self.backend.wait(cast("Awaitable[T]", result))
 
@@ -90,7 +86,7 @@ class Application[B: Backend](ABC):
         """
 
     @abstractmethod
-    def query_briefly(self, backend: B, query: Callable[[], T]) -> T:
+    def query_briefly[T](self, backend: B, query: Callable[[], T]) -> T:
         """Call ``query`` outside the caller's transaction, and raise if it takes too long."""
 
     # -- changes ---------------------------------------------------------------------------------
@@ -114,7 +110,7 @@ class Application[B: Backend](ABC):
         """Return a set's outbox, along with any transaction that the caller has open there."""
 
     @abstractmethod
-    def call_with_access(
+    def call_with_access[T](
         self, backend: B, set_name: str, outbox: Outbox, function: Callable[[Outbox, Access], T]
     ) -> T | None:
         """Call ``function`` where it sees only committed rows, unless the outbox is not in use."""
@@ -153,7 +149,7 @@ class Application[B: Backend](ABC):
         """Adapt the blocking function ``call`` into a job that the client can run."""
         return call
 
-    def for_threads(self, function: Callable[[], T]) -> Callable[[], T]:
+    def for_threads[T](self, function: Callable[[], T]) -> Callable[[], T]:
         """Wrap the blocking ``function`` so that any thread can call it."""
         return function
 
@@ -237,7 +233,7 @@ class Application[B: Backend](ABC):
         """Call this after a set has changed in the cluster without the outbox."""
         note_activity(self.database_of(using), [set_name])
 
-    def noting(self, set_name: str, using: str | None, directly: Callable[[], T]) -> T:
+    def noting[T](self, set_name: str, using: str | None, directly: Callable[[], T]) -> T:
         """Return the result of the direct change ``directly()``, and note it as activity."""
         result = self.wait(directly())
         self.note_activity(set_name, using)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic
 
 from attrs import define, field, frozen
 
@@ -31,8 +31,6 @@ from uring.integrations.sql.owned_items import local_item
 if TYPE_CHECKING:
     from uring.client import AssignmentInfo, Owner
     from uring.client.sync import Assignments
-
-Expected = TypeVar("Expected", bound=Callable[..., Any])
 
 
 @define(eq=False, slots=False)
@@ -105,7 +103,7 @@ class BaseAssignmentSet(Generic[Data]):
         """Return the owner of the item ``name``, or None if it is unowned or missing."""
         return self._application.wait(self._assignments().owner(name))
 
-    def expected(self, function: Expected) -> Expected:
+    def expected[Expected: Callable[..., Any]](self, function: Expected) -> Expected:
         """Register the decorated generator, which says what items this set should have.
 
         ``reconcile`` compares the set with it.  It yields each item's name and data.

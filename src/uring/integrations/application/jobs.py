@@ -1,11 +1,9 @@
 """What the three kinds of declared jobs share: schedules, timer handlers and item handlers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import frozen
 
@@ -13,7 +11,7 @@ from uring.client.signatures import accepts
 from uring.core.recipes.argument_checks import check_flag
 from uring.integrations.application.base import Application
 
-Caller: TypeAlias = Callable[..., Any]
+type Caller = Callable[..., Any]
 """A wrapper that is called as ``caller(function, *arguments)`` and returns the result."""
 STORED: Any = object()
 """Stands for the data that a timer or item has in the cluster."""

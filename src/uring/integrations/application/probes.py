@@ -1,7 +1,5 @@
 """Serves the readiness and liveness probes of a worker that has no web server of its own."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -11,7 +9,7 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from socketserver import ThreadingTCPServer
 from threading import Event, Lock, Thread
-from typing import Any, TypeAlias
+from typing import Any
 
 from uring.client import Health
 from uring.client.transport import json_text
@@ -22,7 +20,7 @@ LOOP_SECONDS = 5.0
 """How long the client's event loop can be blocked before the liveness probe fails."""
 POLL_SECONDS = 0.1
 TOUCH_SECONDS = 1.0
-CallInLoop: TypeAlias = Callable[[Callable[[], object]], None]
+type CallInLoop = Callable[[Callable[[], object]], None]
 
 
 @contextmanager

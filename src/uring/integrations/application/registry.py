@@ -1,7 +1,5 @@
 """The jobs and sets that a program has declared."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from typing import Any

@@ -1,11 +1,9 @@
 """Declares schedules."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import frozen
 
@@ -13,8 +11,6 @@ from uring.client.wrappers import core_of
 from uring.integrations.application.base import Application
 from uring.integrations.application.jobs import Caller, Job
 from uring.integrations.application.options import ScheduleOptions, check_timetable, dotted_path
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 @frozen(kw_only=True, eq=False)
@@ -52,7 +48,7 @@ class ScheduleJob(Job):
         return run
 
 
-def declare_schedule(
+def declare_schedule[F: Callable[..., Any]](
     application: Application[Any],
     cron: str | None,
     name: str | None,

@@ -1,7 +1,5 @@
 """Runs an application's jobs, and relays its outboxes to the cluster."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Awaitable, Callable, Collection, Iterable

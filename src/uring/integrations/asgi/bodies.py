@@ -1,7 +1,5 @@
 """How the bodies of requests and responses travel between an entry and an owner."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from uring.integrations.asgi.interface import Message, Scope

@@ -4,8 +4,6 @@ No code of the router runs then.  So until a router is first called, its applica
 with a check.  Only an object's class can change what a call does, so a plain function has no check.
 """
 
-from __future__ import annotations
-
 import inspect
 import traceback
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Calls the application for a request whose key this process owns."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Keeps the keys that a request or a socket has claimed, for as long as it is open."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 
 from uring.client.routers.live_key import LiveKey

@@ -1,7 +1,5 @@
 """Withholds SIGTERM from the server, for as long as :mod:`uring.client.routers.drain` says."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Iterator

@@ -1,12 +1,10 @@
 """A conversation with a client, over HTTP or a WebSocket, that the router can interrupt."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Iterable, Sequence
 from contextlib import suppress
 from http import HTTPStatus
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -15,7 +13,6 @@ from uring.client.routers.uses import UseKind
 from uring.integrations.asgi.interface import Message, Receive, Scope, Send
 from uring.integrations.asgi.servers import Uvicorn, break_quietly
 
-T = TypeVar("T")
 SERVICE_RESTART = 1012
 CLOSING_SECONDS = 2.0
 """How long the router's last message to a client may wait for a stalled reader."""
@@ -160,7 +157,7 @@ class Exchange:
             return self._send(message)
         return self._unless_cut(self._send(message))
 
-    async def _unless_cut(self, operation: Awaitable[T]) -> T | None:
+    async def _unless_cut[T](self, operation: Awaitable[T]) -> T | None:
         """Await the server's ``receive`` or ``send``.  Return None if it is interrupted.
 
         This cancels only that one wait, as ``asyncio.timeout`` does, and needs no further task.

@@ -1,7 +1,5 @@
 """The asyncio version of ``FolderStorage``."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Iterable
 from datetime import timedelta

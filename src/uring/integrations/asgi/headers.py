@@ -1,7 +1,5 @@
 """Reads the headers and the cookies of a request."""
 
-from __future__ import annotations
-
 import re
 
 from uring.integrations.asgi.interface import Scope

@@ -1,7 +1,5 @@
 """The application, and the surroundings in which its server runs it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextvars import Context

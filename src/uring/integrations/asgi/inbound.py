@@ -1,10 +1,8 @@
 """The owner's end of forwarded requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from uring.client.routers import links
 from uring.client.routers.failures import describe_failure
@@ -17,7 +15,6 @@ from uring.integrations.asgi.exchange import BURST_MESSAGES, disconnect_message,
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import Message, Scope
 
-T = TypeVar("T")
 ABNORMAL_CLOSURE = 1006
 
 
@@ -65,7 +62,7 @@ class Inbound:
 
 
 class _ForwardedCall(AppCall):
-    def _unless_cut(self, operation: Awaitable[T]) -> Awaitable[T]:  # type: ignore[override]
+    def _unless_cut[T](self, operation: Awaitable[T]) -> Awaitable[T]:  # type: ignore[override]
         """Skip the costly cancellation: an interruption detaches the link, which ends each wait."""
         return operation
 

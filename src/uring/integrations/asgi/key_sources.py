@@ -4,8 +4,6 @@ The application reads the value again.  If it found another one, it would change
 the wrong process.  So a request that frameworks read differently is refused.
 """
 
-from __future__ import annotations
-
 from http.cookies import SimpleCookie
 from urllib.parse import unquote_plus
 

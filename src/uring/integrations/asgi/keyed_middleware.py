@@ -1,12 +1,10 @@
 """The base of the routers whose requests name a key."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import evolve
 
@@ -23,7 +21,7 @@ from uring.integrations.asgi.middleware import Middleware
 from uring.integrations.asgi.owned import Owned, owned_of
 from uring.integrations.asgi.worker import AsgiWorker
 
-KeyLifespan: TypeAlias = Callable[[Owned], AbstractAsyncContextManager[Any]]
+type KeyLifespan = Callable[[Owned], AbstractAsyncContextManager[Any]]
 
 
 def for_live_keys(

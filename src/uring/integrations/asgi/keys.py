@@ -1,13 +1,10 @@
 """Finds the key of a request."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import TypeAlias
 from uuid import UUID
 
 from uring.client.errors import InvalidType, InvalidValue
@@ -17,7 +14,7 @@ from uring.integrations.asgi.headers import NAME
 from uring.integrations.asgi.interface import Scope
 from uring.integrations.asgi.key_sources import InvalidKey, read_cookie, read_header, read_parameter
 
-KeyFunction: TypeAlias = Callable[[Scope], str | None]
+type KeyFunction = Callable[[Scope], str | None]
 
 _KEY = r"\{key(?::(?P<converter>str|int|uuid|slug))?\}"
 _PATH = re.compile(rf"(?P<before>(?:/[^/{{}}]+)*/){_KEY}(?P<after>(?:/[^/{{}}]+)*)/?")

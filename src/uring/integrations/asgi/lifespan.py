@@ -1,7 +1,5 @@
 """Starts a router after its application, and stops it before."""
 
-from __future__ import annotations
-
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 
 from uring.integrations.asgi.interface import App, Message, Receive, Scope, Send

@@ -1,7 +1,5 @@
 """The base of all routers, however their keys get owners."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from abc import ABC, abstractmethod

@@ -1,12 +1,10 @@
 """The application's view of a key that its process owns."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections.abc import Coroutine
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from uring.client import LockLost
 from uring.client.errors import InvalidType
@@ -17,7 +15,6 @@ from uring.client.routers.uses import Use, UseKind
 from uring.integrations.asgi.threads import Threads
 from uring.utils.runtime.asyncio import AsyncioRuntime
 
-T = TypeVar("T")
 _runtime = AsyncioRuntime()
 
 
@@ -116,7 +113,7 @@ class Owned:
         """
         return self._live.is_stopping
 
-    def spawn(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run ``coroutine`` as a task, which keeps the key in this process until it finishes.
 
         The task is cancelled if the key is lost, or once a stop or a move has waited for

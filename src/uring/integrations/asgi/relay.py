@@ -1,7 +1,5 @@
 """The entry's end of a forwarded request."""
 
-from __future__ import annotations
-
 import asyncio
 from enum import Enum, auto
 from typing import Any, cast

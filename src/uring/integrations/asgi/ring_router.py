@@ -1,7 +1,5 @@
 """The router for data on the workers' disks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 from os import PathLike

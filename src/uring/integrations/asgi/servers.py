@@ -5,8 +5,6 @@ then, its supervisor may have killed it.  uvicorn also stops without a signal, a
 requests, so this module finds its server object.  Other servers need ``signals.py``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

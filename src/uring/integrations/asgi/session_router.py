@@ -1,7 +1,5 @@
 """The router for sessions that a library keeps."""
 
-from __future__ import annotations
-
 import os
 import zlib
 from datetime import timedelta

@@ -3,8 +3,6 @@
 An entry only reads the tag.  The process that runs the request removes it, and adds its own.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from abc import ABC, abstractmethod

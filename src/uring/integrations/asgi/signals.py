@@ -1,7 +1,5 @@
 """Observes or withholds the signals that stop the server."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -10,11 +8,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial, wraps
 from types import MethodType
-from typing import Any, TypeAlias
+from typing import Any
 
 from uring.utils.runtime.standard_log import StandardLog
 
-Interceptor: TypeAlias = Callable[[Callable[[], None]], object]
+type Interceptor = Callable[[Callable[[], None]], object]
 """Called for a signal, with a function that passes it on to the server."""
 _log = StandardLog()
 

@@ -7,8 +7,6 @@ A scan reads all stacks, and Django has a thread for each open request.  So call
 A call has no threads only if a scan says so that began after its last step.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

@@ -1,7 +1,5 @@
 """A router in one event loop.  It handles each request that has a key, or forwards it."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """The base class of both beat schedulers, which handles settings, delayed tasks and the broker."""
 
-from __future__ import annotations
-
 import logging
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Connects to the broker, and distinguishes broker outages from errors in the task being sent."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from traceback import walk_tb
 from typing import Any

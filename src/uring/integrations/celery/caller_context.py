@@ -5,8 +5,6 @@ in a ``before_task_publish`` receiver.  Beat calls all three without the caller'
 ``send_later`` also calls them in a dry run, and stores the headers that they add.
 """
 
-from __future__ import annotations
-
 import dis
 import inspect
 import logging
@@ -14,7 +12,7 @@ from collections.abc import Iterator
 from copy import deepcopy
 from functools import cache
 from types import CodeType
-from typing import Any, TypeAlias
+from typing import Any
 
 from celery import Celery, Task
 from celery.signals import before_task_publish
@@ -23,7 +21,7 @@ from kombu.utils.json import dumps
 from uring.client import InvalidValue
 from uring.integrations.private_parts import LIVE_RECEIVERS
 
-Headers: TypeAlias = dict[str, Any]
+type Headers = dict[str, Any]
 
 _TRACERS = ("opentelemetry.", "ddtrace.", "elasticapm.")
 """The packages whose receivers open a span that only ``after_task_publish`` would close."""

@@ -1,7 +1,5 @@
 """Reads Celery's ``uring_*`` settings, and raises ImproperlyConfigured if they are invalid."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, NamedTuple

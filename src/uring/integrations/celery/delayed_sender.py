@@ -1,7 +1,5 @@
 """The timer worker that runs in each beat process and sends delayed tasks when they are due."""
 
-from __future__ import annotations
-
 import logging
 import math
 import sys

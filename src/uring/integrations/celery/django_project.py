@@ -1,7 +1,5 @@
 """Django support for Celery beat.  Django is imported only if the application uses it."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """Runs delayed tasks in the process that scheduled them, for ``task_always_eager``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Converts the names, schedules and times of beat entries to and from uring's stored form."""
 
-from __future__ import annotations
-
 import uuid
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """Reports the entries that beat fails to send or store as a health problem."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 
 from uring.client.internal import context_of

@@ -1,7 +1,5 @@
 """Lets a thread send a whole chain, group or chord with one producer from Celery's pool."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from threading import local

@@ -1,7 +1,5 @@
 """The scheduler behind ``celery beat -S uring``."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -5,8 +5,6 @@ sent but before it was recorded, the task would be sent twice.  A background thr
 signal handlers run only in the main thread.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
 from queue import Empty, SimpleQueue

@@ -1,11 +1,9 @@
 """Processes each beat entry: checks if it is due, claims the run, sends the task and records it."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from attrs import evolve
 from celery.beat import DEFAULT_MAX_INTERVAL, ScheduleEntry, Scheduler  # type: ignore[attr-defined]
@@ -37,7 +35,6 @@ HANDICAP = timedelta(seconds=0.5)
 NEVER = from_ms(TIME_MAX)
 TOO_LATE = "not sent: beat_cron_starting_deadline has passed"
 
-T = TypeVar("T")
 
 log = logging.getLogger("celery.beat")
 
@@ -94,7 +91,7 @@ class Sender:
             wake_at = min(wake_at, self._plan(name).at)
         return max(0.0, (wake_at - self._now()).total_seconds())
 
-    def _wait(self, request: Awaitable[T]) -> T:
+    def _wait[T](self, request: Awaitable[T]) -> T:
         self.waits_for_cluster = True
         try:
             return run(request)

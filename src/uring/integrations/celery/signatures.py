@@ -1,7 +1,5 @@
 """Checks the signature of a delayed task, and converts it to and from a timer's data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The Django app config, which sets up the client and imports each app's ``jobs`` module."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Calls an atomic job in a Django transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from threading import Event
 from typing import Any

@@ -1,7 +1,5 @@
 """Adapts Django's connections and transactions to the interface in ``uring.integrations.sql``."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable, Collection, Iterator

@@ -1,7 +1,5 @@
 """uring's Django system checks, which run without a cluster or a database connection."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.core.checks import CheckMessage, Error

@@ -1,7 +1,5 @@
 """Reads and validates the ``URING`` Django setting."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Converts a Django project's datetimes and timer data into values that the client accepts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import datetime, time

@@ -1,7 +1,5 @@
 """Knows which of a project's databases have uring's tables, and which sets can use them."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs the project's jobs in the test's own thread during ``uring_node.advance()``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Manages Django's database connections in the threads where uring runs the project's code."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from datetime import timedelta

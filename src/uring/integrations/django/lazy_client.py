@@ -1,7 +1,5 @@
 """The Django project's shared client, which reads its settings lazily."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Hashable

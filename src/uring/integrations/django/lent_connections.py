@@ -4,8 +4,6 @@ This lets the caller time out if the database does not respond.  It also works i
 Django refuses to run queries.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

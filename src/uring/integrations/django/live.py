@@ -1,7 +1,5 @@
 """Live settings for Django projects."""
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import msgspec

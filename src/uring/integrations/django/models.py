@@ -1,7 +1,5 @@
 """uring's Django models.  The SQL that uses their tables is in ``uring.integrations.sql``."""
 
-from __future__ import annotations
-
 from django.db import models
 
 

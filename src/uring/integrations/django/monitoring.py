@@ -1,7 +1,5 @@
 """The functions that report on all of a Django project's databases, and relay their outboxes."""
 
-from __future__ import annotations
-
 from django.db import DEFAULT_DB_ALIAS, connections
 
 from uring.client import Health

@@ -1,7 +1,5 @@
 """Decides whether a timer or item change goes through an outbox or directly to the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import cache, partial
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Refuses a plain lock that would be released before its transaction has committed."""
 
-from __future__ import annotations
-
 from weakref import WeakSet
 
 from django.db.transaction import TransactionManagementError

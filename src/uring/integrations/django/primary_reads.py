@@ -1,7 +1,5 @@
 """Sends the ORM's reads to the database that takes the writes, because a replica can lag."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

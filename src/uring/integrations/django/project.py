@@ -1,11 +1,9 @@
 """The job application of a Django project."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
@@ -45,8 +43,6 @@ from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import Row
 from uring.integrations.sql.table_access import Access
 
-T = TypeVar("T")
-
 
 class Project(Application[DjangoBackend]):
     defers_checks = True
@@ -82,7 +78,7 @@ class Project(Application[DjangoBackend]):
         for using, table in sorted(needed):
             _check_table(using, table)
 
-    def query_briefly(self, backend: DjangoBackend, query: Callable[[], T]) -> T:
+    def query_briefly[T](self, backend: DjangoBackend, query: Callable[[], T]) -> T:
         alias = backend.using
         read = partial(with_reconnect, alias, query)
         return outside_transaction(alias, partial(call_in_thread, alias, read, WAIT_SECONDS))
@@ -106,7 +102,7 @@ class Project(Application[DjangoBackend]):
     def with_caller(self, backend: DjangoBackend, set_name: str) -> Outbox:
         return changes.outbox_of_caller(set_name, backend.using)
 
-    def call_with_access(
+    def call_with_access[T](
         self,
         backend: DjangoBackend,
         set_name: str,

@@ -1,7 +1,5 @@
 """Compares the project's timers and items with its data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from django.db import connections

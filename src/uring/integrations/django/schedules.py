@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar, Unpack
+from typing import TYPE_CHECKING, Unpack
 
 from django.db import DEFAULT_DB_ALIAS
 
@@ -15,10 +15,8 @@ if TYPE_CHECKING:
     from uring.client.sync import Run
     from uring.client.sync.facade import JobResult
 
-F = TypeVar("F", bound="Callable[[Run], JobResult]")
 
-
-def schedule(
+def schedule[F: Callable[[Run], JobResult]](
     cron: str | None = None,
     *,
     name: str | None = None,

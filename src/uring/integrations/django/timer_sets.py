@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, Unpack, cast, overload
 
 from attrs import define, field
 
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from uring.client.sync import Timer
     from uring.client.sync.facade import JobResult
     from uring.client.sync.generated import AnyTimerRun
-
-R = TypeVar("R", bound="JobResult")
 
 
 @define(unsafe_hash=True, slots=False)
@@ -90,10 +88,12 @@ class TimerSet(BaseTimerSet[Data]):
         return cast("bool | None", self._cancel(self._target, name))
 
     @overload
-    def handler(self, function: Callable[[AnyTimerRun[Data]], R], /) -> Callable[..., R]: ...
+    def handler[R: JobResult](
+        self, function: Callable[[AnyTimerRun[Data]], R], /
+    ) -> Callable[..., R]: ...
 
     @overload
-    def handler(
+    def handler[R: JobResult](
         self,
         /,
         *,

@@ -5,8 +5,6 @@ attempt succeeds only if it or an earlier attempt has committed the job's work, 
 timer was cancelled or replaced.  Otherwise, it raises an exception.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Combines a uring lock with a database transaction."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Callable, Iterator

@@ -9,7 +9,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from logging import Logger
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import quote_from_bytes, unquote
 
 from uring.client.workers.tracing import without_root_spans
@@ -22,7 +22,6 @@ from uring.utils.runtime.threaded import run
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-T = TypeVar("T")
 VENDORS = ("postgresql", "sqlite")
 _IN_FAILED_TRANSACTION = "25P02"
 STATEMENT_SECONDS = 10.0
@@ -208,7 +207,7 @@ class Backend(ABC):
     def bounded_calls(self) -> BoundedCalls:
         return BoundedCalls(self.release_connection, self.prepare_thread)
 
-    def wait(self, result: Awaitable[T]) -> T:
+    def wait[T](self, result: Awaitable[T]) -> T:
         """Wait for ``result`` if it is awaitable, and otherwise return it unchanged."""
         return run(result) if inspect.isawaitable(result) else result
 

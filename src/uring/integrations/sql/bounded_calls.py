@@ -1,18 +1,15 @@
 """Runs database queries with a timeout, for callers that must not hang with the database."""
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, wait
 from functools import partial
 from queue import Empty, SimpleQueue
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from uring.utils.runtime.base import monotonic
 
-T = TypeVar("T")
 WAIT_SECONDS = 3.0
 """How long a caller waits for a query before it gets a TimeoutError."""
 RETRY_SECONDS = 10.0
@@ -25,7 +22,7 @@ IDLE_SECONDS = 3.0
 
 After a test run, DROP DATABASE waits for that connection for only five seconds.
 """
-_Request: TypeAlias = tuple[Callable[[], Any], Future[Any]]
+type _Request = tuple[Callable[[], Any], Future[Any]]
 
 
 class LateCall:
@@ -58,7 +55,7 @@ class BoundedCalls:
         self._lock = threading.Lock()
         self._late = LateCall()
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         """Call ``function`` in the thread and return its result, or raise TimeoutError.
 
         ``function`` must be read-only, because it is retried once after an error.  While an earlier
@@ -89,14 +86,14 @@ class BoundedCalls:
             thread.is_retired = True
         return answer
 
-    def _call_with_retry(self, function: Callable[[], T]) -> T:
+    def _call_with_retry[T](self, function: Callable[[], T]) -> T:
         try:
             return self._call_once(function)
         # The connection may be stale after a database restart, so retry with a new one.
         except Exception:
             return self._call_once(function)
 
-    def _call_once(self, function: Callable[[], T]) -> T:
+    def _call_once[T](self, function: Callable[[], T]) -> T:
         has_failed = True
         try:
             result = function()

@@ -10,8 +10,6 @@ The row's columns hold only the *main* step.  The other steps are in an extra JS
 record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Self
 

@@ -1,7 +1,5 @@
 """Recognizes database errors that are temporary, as opposed to errors in the caller's code."""
 
-from __future__ import annotations
-
 import re
 
 _CONFLICTS = ("40001", "40P01")

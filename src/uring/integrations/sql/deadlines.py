@@ -4,8 +4,6 @@ A timeout on the server cannot do that.  If the server's machine has vanished, n
 drivers wait until TCP gives up, which can take hours.
 """
 
-from __future__ import annotations
-
 import math
 import socket
 import threading

@@ -6,8 +6,6 @@ still held.  It is therefore safe to delete rows, and to switch to a new cluster
 be lower, without resetting the table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime, timedelta

@@ -4,8 +4,6 @@ A child inherits the locks that other threads hold inside SQLite or a pool, but 
 that would release them.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Checks that uring's tables in a database are writable, and that its outbox is not stuck."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, TypeAlias

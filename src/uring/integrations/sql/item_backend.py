@@ -3,18 +3,14 @@
 Item changes follow the same rules as timer changes, and both tables have the same columns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 from attrs import define
 
 from uring.core.recipes.assignments import PREFIX
 from uring.integrations.sql.backend import Backend, Connection
 
-T = TypeVar("T")
 ITEM_OUTBOX = "uring_item_outbox"
 
 
@@ -75,7 +71,7 @@ class ItemBackend(Backend):
     def release_connection(self, *, close: bool) -> None:
         self.inner.release_connection(close=close)
 
-    def wait(self, result: Awaitable[T]) -> T:
+    def wait[T](self, result: Awaitable[T]) -> T:
         return self.inner.wait(result)
 
     async def in_background(self, function: Callable[[], None]) -> None:

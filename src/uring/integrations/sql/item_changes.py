@@ -5,8 +5,6 @@ and deduplicates timer rows.  The ``data`` field holds the item's stored value, 
 fields hold placeholders.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping, Sequence
 from typing import Any

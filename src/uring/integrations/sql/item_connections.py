@@ -4,8 +4,6 @@ Each item has a thread or task of its own, so a worker with hundreds of items co
 up all of the server's connections.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -17,14 +17,11 @@ modules use these terms:
 With an ``ItemBackend``, the same code relays changes to assignment items.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from attrs import frozen
 
@@ -51,7 +48,6 @@ from uring.integrations.sql.table_access import Access
 from uring.integrations.sql.timer_cancellation import running_timer
 from uring.utils.batching import batched
 
-T = TypeVar("T")
 BUSY_SECONDS = 0.1
 """How long a relay waits for SQLite's write lock after a commit.
 
@@ -192,7 +188,9 @@ class Outbox:
             return False
         return relay.deleted == expected or not relay.table.read(digests)
 
-    def _ask_briefly(self, request: Callable[[KeyCalls], Awaitable[T]], seconds: float | None) -> T:
+    def _ask_briefly[T](
+        self, request: Callable[[KeyCalls], Awaitable[T]], seconds: float | None
+    ) -> T:
         context = self.backend.context
 
         async def ask() -> T:
@@ -341,7 +339,7 @@ class Outbox:
         sweeper = self.backend.wait(Sweeper.of(self.backend))
         self.backend.wait(sweeper.start())
 
-    def _ask(self, request: Callable[[KeyCalls], Awaitable[T]]) -> T:
+    def _ask[T](self, request: Callable[[KeyCalls], Awaitable[T]]) -> T:
         async def ask() -> T:
             return await request(self.backend.context.calls)
 

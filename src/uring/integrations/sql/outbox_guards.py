@@ -9,10 +9,8 @@ even if the timer has finished by then.  Once the row is deleted, the next write
 the receipt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
-from typing import Any, Self, TypeAlias
+from typing import Any, Self
 
 from attrs import evolve, frozen
 
@@ -26,7 +24,7 @@ from uring.core.recipes.stored_json import Stored
 from uring.integrations.sql.item_backend import item_set_name
 from uring.integrations.sql.outbox_table import Row
 
-Keys: TypeAlias = timers.TimerKeys | assignments.AssignmentKeys
+type Keys = timers.TimerKeys | assignments.AssignmentKeys
 GUARDS = 64
 """The number of guard keys per timer set.  This must not change between releases."""
 RECEIPTS_MAX = 100

@@ -4,12 +4,10 @@ A placeholder occupies the timer's row under a prefix that no environment has, s
 Writers of all releases overwrite it with their change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Self, TypeVar
+from typing import Self
 
 from uring.errors import Unavailable
 from uring.integrations.sql.backend import Connection, quoted
@@ -26,7 +24,6 @@ from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.integrations.sql.table_access import use_shared_table
 from uring.utils.batching import batched
 
-T = TypeVar("T")
 PREFIX = "/"
 LOCK_SECONDS = 0.1
 """How long to wait for a locked row.  PostgreSQL looks for a deadlock only after a second, so the
@@ -112,7 +109,7 @@ class Placeholders:
             **parameters,
         )
 
-    def _transaction(self, work: Callable[[Connection], T]) -> T:
+    def _transaction[T](self, work: Callable[[Connection], T]) -> T:
         backend = self._backend
         with backend.connect() as connection:
             use_shared_table(backend, connection)

@@ -1,7 +1,5 @@
 """Reports a stuck or failing outbox in the log, in ``health()`` and to ``uring doctor``."""
 
-from __future__ import annotations
-
 import math
 
 from uring.client.problems import Problem

@@ -11,15 +11,13 @@ The timer's own key cannot serve as the guard, because it is deleted when the ti
 cancelled.  Relays hold no database lock while they wait for the cluster.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import NamedTuple, Protocol, TypeVar, cast
+from typing import NamedTuple, Protocol, cast
 
 from attrs import define, evolve, field
 
@@ -47,13 +45,12 @@ from uring.integrations.sql.outbox_guards import (
 from uring.integrations.sql.outbox_table import OutboxTable, Reservation, Row
 from uring.utils.backoff import backoff_delay
 
-T = TypeVar("T")
 _FIRST_PAUSE_SECONDS = 0.002
 _PAUSE_SECONDS_MAX = 0.2
 
 
 class Ask(Protocol):
-    def __call__(self, request: Callable[[KeyCalls], Awaitable[T]], /) -> T:
+    def __call__[T](self, request: Callable[[KeyCalls], Awaitable[T]], /) -> T:
         """Make a request to the cluster, and wait for its result."""
 
 

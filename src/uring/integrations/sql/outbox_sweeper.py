@@ -5,15 +5,12 @@ example because it crashed or the cluster was down.  Workers sweep continuously.
 sweep only until they have caught up.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from functools import partial
 from threading import Event
-from typing import TypeVar
 
 from uring.client.calls.keys import KeyCalls
 from uring.client.errors import is_transient
@@ -28,7 +25,6 @@ from uring.integrations.sql.row_locks import RowBusy
 from uring.integrations.sql.table_access import Access
 from uring.utils.runtime.base import Condition, Task
 
-T = TypeVar("T")
 SWEEP_SECONDS = 1.0
 UNUSED_SECONDS = 5.0
 """The polling interval for a database in which no writable outbox table has been found yet."""
@@ -247,10 +243,10 @@ class Sweeper:
         backlog = self._table.backlog()
         return not backlog.size or backlog.age < elapsed - SWEEP_SECONDS
 
-    def _ask(self, request: Callable[[KeyCalls], Awaitable[T]]) -> T:
+    def _ask[T](self, request: Callable[[KeyCalls], Awaitable[T]]) -> T:
         return self._backend.wait(self._unless_stopped(partial(request, self._state.calls)))
 
-    async def _unless_stopped(self, request: Callable[[], Awaitable[T]]) -> T:
+    async def _unless_stopped[T](self, request: Callable[[], Awaitable[T]]) -> T:
         if not self._is_stopped:
             # Suspend the watchdog that detects a hanging database.  This request goes to the
             # cluster, and has its own timeout.

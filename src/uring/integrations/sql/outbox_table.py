@@ -8,8 +8,6 @@ All times are in milliseconds.  ``created`` and ``claimed_until`` use the databa
 ``called`` and ``committed`` use the clock of the process that made the change.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, nullcontext

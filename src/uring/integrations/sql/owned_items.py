@@ -1,7 +1,5 @@
 """The item object that an assignment handler receives, and transactions fenced by its token."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Skips a non-atomic timer handler if the timer's cancellation is still waiting in an outbox."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

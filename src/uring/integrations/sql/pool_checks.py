@@ -5,8 +5,6 @@ would the next request on the pool's next connection.  Neither psycopg's pool no
 hook for this, so the function that makes the check is wrapped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

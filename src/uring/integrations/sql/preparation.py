@@ -5,8 +5,6 @@ transaction.  An error or a timeout in that phase is not the job's fault, so it 
 retry.  The worker waits, reports the problem, and restarts the same attempt.
 """
 
-from __future__ import annotations
-
 from uring.client.internal import context_of, execution_of
 from uring.client.jobs.run import Phase
 from uring.integrations.sql.fence_table import Holder, require_held

@@ -1,7 +1,5 @@
 """Starts a transaction by locking a row, with a limit on how long to wait for the lock."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 

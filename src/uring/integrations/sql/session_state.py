@@ -4,8 +4,6 @@ A pool would pass that state, such as a tenant's search path or role, to the nex
 ALL`` is no remedy, because it would also undo what the application sets on each new connection.
 """
 
-from __future__ import annotations
-
 import re
 
 _COMMENT = re.compile(r"--[^\n]*|/\*.*?\*/", re.DOTALL)

@@ -4,8 +4,6 @@ A change that is still in the outbox would otherwise undo these calls.  ``timers
 object from the blocking or asyncio client, and ``access`` is the result of ``outbox.access()``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -5,8 +5,6 @@ different table in each request.  Background relays read only the table that the
 see (the *shared* table), so all rows must be written to that table.
 """
 
-from __future__ import annotations
-
 import socket
 from contextvars import Context
 from enum import Enum

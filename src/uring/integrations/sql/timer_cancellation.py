@@ -1,7 +1,5 @@
 """Detects that a timer was cancelled or replaced after its run was claimed."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextvars import ContextVar
 from functools import partial

@@ -4,8 +4,6 @@
 errors for invalid arguments as the corresponding Timers method.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

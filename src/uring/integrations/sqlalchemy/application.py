@@ -1,14 +1,12 @@
 """The job application behind a ``Database``."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from datetime import timedelta
 from functools import partial
-from typing import Any, ClassVar, TypeVar, cast
+from typing import Any, ClassVar, cast
 from weakref import WeakKeyDictionary
 
 from attrs import define, evolve, field
@@ -55,7 +53,6 @@ from uring.integrations.sqlalchemy.scopes import removing_scoped_session
 from uring.integrations.sqlalchemy.tables import add_outbox, add_tables
 from uring.integrations.sqlalchemy.transactions import call_once, primary_session
 
-T = TypeVar("T")
 _END = object()
 
 
@@ -118,7 +115,7 @@ class SessionApplication(Application[SessionBackend]):
         self.backend.flask.remember()
         return super().health()
 
-    def query_briefly(self, backend: SessionBackend, query: Callable[[], T]) -> T:
+    def query_briefly[T](self, backend: SessionBackend, query: Callable[[], T]) -> T:
         return self._health_calls.call(immediate_call()(query))
 
     def check_tables(self) -> None:
@@ -184,7 +181,7 @@ class SessionApplication(Application[SessionBackend]):
     def immediate_call(self) -> AbstractContextManager[object]:
         return immediate_call()
 
-    def call_with_access(
+    def call_with_access[T](
         self,
         backend: SessionBackend,
         set_name: str,
@@ -280,7 +277,7 @@ class AsyncSessionApplication(SessionApplication):
     def as_job(self, call: Callable[..., object]) -> Callable[..., Any]:
         return partial(greenlet_spawn, call)
 
-    def for_threads(self, function: Callable[[], T]) -> Callable[[], T]:
+    def for_threads[T](self, function: Callable[[], T]) -> Callable[[], T]:
         loop = asyncio.get_running_loop()
         return lambda: asyncio.run_coroutine_threadsafe(greenlet_spawn(function), loop).result()
 

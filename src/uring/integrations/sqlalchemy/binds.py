@@ -1,7 +1,5 @@
 """Finds the engine for uring's tables in a session that has several."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Hooks that run after a session has committed, and has returned its connection to the pool."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Hashable
 from typing import Any

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, Unpack, overload
 
 from sqlalchemy import MetaData
 from sqlalchemy.orm import Session
@@ -30,9 +30,6 @@ from uring.integrations.sqlalchemy.timer_sets import TimerSet
 
 if TYPE_CHECKING:
     from uring.client.sync.facade import JobResult
-
-F = TypeVar("F", bound="Callable[[Run, Any], JobResult]")
-PlainF = TypeVar("PlainF", bound="Callable[[Run], JobResult]")
 
 
 class Database:
@@ -112,7 +109,7 @@ class Database:
         return items
 
     @overload
-    def schedule(
+    def schedule[F: Callable[[Run, Any], JobResult]](
         self,
         cron: str | None = None,
         *,
@@ -122,7 +119,7 @@ class Database:
     ) -> Callable[[F], F]: ...
 
     @overload
-    def schedule(
+    def schedule[PlainF: Callable[[Run], JobResult]](
         self,
         cron: str | None = None,
         *,

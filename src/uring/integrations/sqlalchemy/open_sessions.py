@@ -1,7 +1,5 @@
 """Finds the caller's open transactions, for calls such as ``trigger`` that take no session."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Keeps uring from sharing a pool's connections with the wrong thread, job or process."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Makes scoped sessions and Flask's application context work in jobs, as they do in requests."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Defines uring's tables for SQLAlchemy.  They match the tables of the Django app."""
 
-from __future__ import annotations
-
 from sqlalchemy import (
     BigInteger,
     Boolean,

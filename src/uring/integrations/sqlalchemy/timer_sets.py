@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Literal, Unpack, overload
 
 from sqlalchemy.orm import Session
 
@@ -16,8 +16,6 @@ from uring.integrations.application.timer_sets import BaseTimerSet
 if TYPE_CHECKING:
     from uring.client.sync.facade import JobResult
     from uring.client.sync.generated import AnyTimerRun
-
-R = TypeVar("R", bound="JobResult")
 
 
 class TimerSet(BaseTimerSet[Data]):
@@ -65,15 +63,17 @@ class TimerSet(BaseTimerSet[Data]):
         self._cancel(session, name)
 
     @overload
-    def handler(self, function: Callable[[AnyTimerRun[Data], Any], R], /) -> Callable[..., R]: ...
+    def handler[R: JobResult](
+        self, function: Callable[[AnyTimerRun[Data], Any], R], /
+    ) -> Callable[..., R]: ...
 
     @overload
-    def handler(
+    def handler[R: JobResult](
         self, /, *, atomic: Literal[True] = True, **options: Unpack[HandlerOptions]
     ) -> Callable[[Callable[[AnyTimerRun[Data], Any], R]], Callable[..., R]]: ...
 
     @overload
-    def handler(
+    def handler[R: JobResult](
         self, /, *, atomic: Literal[False], **options: Unpack[HandlerOptions]
     ) -> Callable[[Callable[[AnyTimerRun[Data]], R]], Callable[..., R]]: ...
 

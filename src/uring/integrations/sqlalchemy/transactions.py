@@ -1,7 +1,5 @@
 """The sessions and transactions that uring opens for the program's own code."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -4,8 +4,6 @@ While the folder is on another file system than the data, a file in the data dir
 latest backup there.  A folder that has always shared the data's file system is never reported.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from contextlib import suppress

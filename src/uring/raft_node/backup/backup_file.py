@@ -12,8 +12,6 @@ A backup consists of these parts, in order:
 The manifest, each chunk and the summary are blocks: they are prefixed with a 4-byte length.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Counts the keys in a backup, and compares the backups in a folder."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -4,8 +4,6 @@ A backup is written to a hidden temporary file, synced, verified, and only then 
 backups are deleted after the rename, so a crash never reduces the number of complete backups.
 """
 
-from __future__ import annotations
-
 import errno
 import glob
 import os

@@ -1,7 +1,5 @@
 """Keeps a backup directory on a hung share from blocking the start or the exit of a process."""
 
-from __future__ import annotations
-
 import errno
 import subprocess
 import sys

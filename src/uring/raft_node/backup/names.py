@@ -1,7 +1,5 @@
 """The file names of periodic backups."""
 
-from __future__ import annotations
-
 import calendar
 import re
 import shlex

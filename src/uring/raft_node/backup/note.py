@@ -4,8 +4,6 @@ A clone or a snapshot has all of the node's IDs.  So the node notes each backup'
 directory before the file gets that name.  All methods do blocking I/O, and none raises.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Decides whether another cluster's backups are superseded, or a sign that data was lost."""
 
-from __future__ import annotations
-
 from uring.core.keyspace.successor_revision import clock_revision
 from uring.raft_node.backup.backup_file import Manifest
 from uring.raft_node.members.succession import Succession, has_record

@@ -1,7 +1,5 @@
 """Predicts how many periodic backups a node's folder can hold."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Collection
 

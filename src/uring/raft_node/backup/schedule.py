@@ -5,13 +5,11 @@ no two start at the same time.  A node that was down at its scheduled time catch
 starts.  Failures are logged, shown in the node's status, and retried.  They never stop the node.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, field
 from twisted.internet import defer
@@ -54,8 +52,6 @@ OTHER_CLUSTERS_MAX = 8
 The status must stay small, because it is sent with every health report.
 """
 _HANGS = "the disk of --backup-dir is not responding"
-
-T = TypeVar("T")
 
 
 @define(eq=False)
@@ -326,7 +322,9 @@ class PeriodicBackups:
             raise found
         return found
 
-    def _in_thread(self, work: Callable[[], T], timeout: float = PATIENCE_SECONDS) -> Deferred[T]:
+    def _in_thread[T](
+        self, work: Callable[[], T], timeout: float = PATIENCE_SECONDS
+    ) -> Deferred[T]:
         done: Deferred[T] = Deferred()
 
         def finished(result: Any) -> None:

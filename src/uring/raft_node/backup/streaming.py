@@ -1,10 +1,8 @@
 """Streams backups from a running node.  A backup reads a point-in-time snapshot of the state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 from attrs import Factory, define, field
@@ -35,7 +33,7 @@ Each backup holds a database snapshot, which prevents old values from being dele
 PATIENCE_SECONDS = 60.0
 """The number of seconds after which a backup is cancelled if its receiver reads nothing."""
 
-PieceDone: TypeAlias = Callable[[bytes | UringError], None]
+type PieceDone = Callable[[bytes | UringError], None]
 
 
 @define(eq=False)

@@ -3,8 +3,6 @@
 The backup file has the same layout as a current backup, but the records in it need converting.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import struct

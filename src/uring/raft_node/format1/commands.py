@@ -1,7 +1,5 @@
 """The commands that can appear in a format 1 log, for decoding its entries."""
 
-from __future__ import annotations
-
 from typing import Literal, TypeAlias
 
 import msgspec

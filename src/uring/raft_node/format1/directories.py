@@ -11,8 +11,6 @@ Everything happens inside the data directory, because it may be a mount point an
 where the node can write.
 """
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from collections.abc import Callable, Iterator

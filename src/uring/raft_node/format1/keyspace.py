@@ -5,8 +5,6 @@ describes.  Replayed commands then update the keys in that database.  Leases sta
 :meth:`Keyspace.store` is called.
 """
 
-from __future__ import annotations
-
 import struct
 
 from attrs import astuple, define, field, frozen

@@ -8,8 +8,6 @@ that are not in the state yet.
 LevelDB modifies a database when it opens it, so this module opens only copies of the databases.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import struct

@@ -11,8 +11,6 @@ In format 1, the first letters of a replicated record's key give its kind:
   ``mn``: a worker; ``ml``: a worker's lease; ``mt``: a transfer
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 from pathlib import Path

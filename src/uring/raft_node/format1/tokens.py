@@ -1,7 +1,5 @@
 """Converts access tokens, which format 1 stores as one record per token."""
 
-from __future__ import annotations
-
 import msgspec
 from attrs import define, field
 

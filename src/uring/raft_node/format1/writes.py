@@ -1,7 +1,5 @@
 """Replays the format 1 commands that write keys, including those with an idempotency key."""
 
-from __future__ import annotations
-
 import operator
 import struct
 from collections import Counter, OrderedDict

@@ -5,8 +5,6 @@ has compacted them, and it first makes room in the deeper levels.  In a large st
 of seconds.  So the node spreads that time over the writes that lead up to it.
 """
 
-from __future__ import annotations
-
 from attrs import define, field
 
 from uring.raft_node.context import Context

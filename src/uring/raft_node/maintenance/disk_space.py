@@ -10,8 +10,6 @@ Every node checks its own disk and publishes the result in its health report, be
 must not accept data that the leader's disk cannot store.
 """
 
-from __future__ import annotations
-
 from attrs import define, field
 
 from uring.core.keyspace.commands import ASSIGNMENT, IMPORT, Command, Grant, Once, Op, Put, Txn

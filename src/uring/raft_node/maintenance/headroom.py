@@ -10,8 +10,6 @@ not do, because a claim and a producer's new key both add data.
 An attempt's outcome adds up to 500 bytes to a timer, and a copy for a pending ``on_give_up`` call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

@@ -6,8 +6,6 @@ limit, or the size cap that protects the disk.  The "floor" is the revision up t
 has been compacted.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -10,8 +10,6 @@ second doing so.  If a lease has more keys than a transaction may delete, the le
 chunks of 4 MiB.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from heapq import heapify, heappop, heappush

@@ -4,8 +4,6 @@ The leader deletes a large lease's keys in several steps, but a client that has 
 expects its keys to be gone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ The replicated state contains no timestamps, so these times are local to the nod
 display.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import count
 

@@ -5,8 +5,6 @@ still request, and the journal (the write-ahead file) can be overwritten.  A "st
 which the state machine counts its work.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 

@@ -7,8 +7,6 @@ its growth shows how much that can be.
 LevelDB frees space only when it compacts its tables, so reclaiming forces a compaction.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from functools import partial

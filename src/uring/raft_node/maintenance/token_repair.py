@@ -5,8 +5,6 @@ read from the change history.  Compaction would eventually delete that copy, so 
 the previous tokens back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from attrs import define, field

@@ -4,8 +4,6 @@ An instance ID identifies a data directory.  It distinguishes a member from a no
 node ID but a different disk.
 """
 
-from __future__ import annotations
-
 from attrs import define, field
 
 from uring.raft_node.context import Context

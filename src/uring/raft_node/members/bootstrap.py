@@ -4,8 +4,6 @@ Operators often leave the flag in a systemd unit file.  Without the check, a fou
 disk would found a second cluster next to the first, and acknowledge writes there.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 

@@ -4,8 +4,6 @@ The record shows which IDs have never been used.  It also shows whether a key wa
 member joined, and so belongs to an earlier member with the same ID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 
 import msgspec

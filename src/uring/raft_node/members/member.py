@@ -1,7 +1,5 @@
 """How a member's address and instance ID are encoded in the log and in the state."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

@@ -10,8 +10,6 @@ node checks for this, but it may be out of date, or may be suspended after the c
 therefore checks again before each step.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
 from typing import Literal

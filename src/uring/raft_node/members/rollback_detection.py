@@ -7,16 +7,12 @@ peer's highest applied index, and sends it to that peer in health reports.  The 
 that its log still reaches that index.
 """
 
-from __future__ import annotations
-
-from typing import TypeAlias
-
 from attrs import define, field
 
 from uring.raft_node.context import Context
 from uring.raft_node.raft.divergence import lost_entries
 
-_LogId: TypeAlias = tuple[bytes, bytes]
+type _LogId = tuple[bytes, bytes]
 """Identifies a node's log, as (cluster ID, instance ID).
 
 The cluster ID is included because ``uring recover`` changes it, but keeps the instance ID.

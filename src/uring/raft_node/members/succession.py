@@ -4,8 +4,6 @@ The record is part of the state, so it reaches new members in snapshots.  No log
 and earlier releases carry it along unread.
 """
 
-from __future__ import annotations
-
 import zlib
 
 import msgspec

@@ -3,8 +3,6 @@
 The probe writes to a temporary file in the data directory.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Nodes exchange health reports once per second, so any node can show the cluster's health."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

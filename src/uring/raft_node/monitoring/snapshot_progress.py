@@ -1,7 +1,5 @@
 """Estimates the size of a snapshot, and how long its transfer will take.  It reads no records."""
 
-from __future__ import annotations
-
 from attrs import define, field
 from msgspec import Struct
 

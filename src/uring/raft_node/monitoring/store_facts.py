@@ -1,7 +1,5 @@
 """Measures the store for the health report: its size, its read times, and its page cache."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 The events are kept in memory, and are only for display.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Mapping
 from operator import itemgetter

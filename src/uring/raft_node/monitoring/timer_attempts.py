@@ -10,8 +10,6 @@ keys, and then inspects the adjacent changes.  It relies on the order of a worke
   keys follow in this order, but each of them may be absent.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

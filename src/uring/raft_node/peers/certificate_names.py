@@ -1,7 +1,5 @@
 """Reading the names of nodes, hosts and clients from X.509 certificates."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from cryptography import x509

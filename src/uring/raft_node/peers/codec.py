@@ -1,10 +1,8 @@
 """The wire encoding of messages between nodes.  A frame holds several messages for one peer."""
 
-from __future__ import annotations
-
 import typing
 from collections.abc import Iterable
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 import msgspec
 from msgspec import Meta
@@ -17,7 +15,7 @@ from uring.raft_node.raft.types import Entry
 VERSION = 1
 """The version of the wire encoding.  Frames with any other version are rejected."""
 
-PeerMessage: TypeAlias = Message | messages.Envelope
+type PeerMessage = Message | messages.Envelope
 
 _Count = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 _WIRE_TYPES: dict[Any, Any] = {int: _Count, tuple[Entry, ...]: list[bytes]}

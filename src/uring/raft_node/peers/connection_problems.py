@@ -1,7 +1,5 @@
 """Tracks recent problems with peer connections, for the log and for /status."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import define, field

@@ -1,8 +1,6 @@
 """The handshake messages between nodes, which state identity, cluster and protocol version."""
 
-from __future__ import annotations
-
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 import msgspec
 from msgspec import Meta, Struct
@@ -73,7 +71,7 @@ class Proof(Struct, frozen=True, array_like=True, tag="P"):
     mac: Annotated[bytes, Meta(min_length=32, max_length=32)]
 
 
-Greeting: TypeAlias = Hello | HelloRefused | Proof
+type Greeting = Hello | HelloRefused | Proof
 """Any message that can be sent during the handshake."""
 
 

@@ -1,7 +1,5 @@
 """The limits for peer connections."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 

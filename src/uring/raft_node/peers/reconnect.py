@@ -1,7 +1,5 @@
 """Reconnecting to a peer's address, with exponential backoff and jitter."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

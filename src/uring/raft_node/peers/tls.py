@@ -6,8 +6,6 @@ alternative names, or other nodes refuse it.  Certificate files can be reloaded 
 reload fails, the previous certificates stay in use.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta

@@ -5,8 +5,6 @@ During a membership change it can be *joint*: every decision then needs a majori
 (outgoing) and the new (incoming) voters (paper, section 6).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from copy import copy
 

@@ -9,8 +9,6 @@ A follower whose log contradicts the leader's raises :exc:`LogDiverged` before i
 Neither node can tell which of the two disks is wrong.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from uring.raft_node.raft.encoding import checksum_of

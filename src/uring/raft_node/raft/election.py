@@ -1,7 +1,5 @@
 """Leader election (paper, 5.2 and 5.4.1) and leadership transfer (thesis 3.10)."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from uring.raft_node.raft import invariants

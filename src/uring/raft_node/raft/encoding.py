@@ -4,8 +4,6 @@ The leader encodes each entry once.  The resulting bytes, called the entry's *re
 every node's log and sent in every Append unchanged.
 """
 
-from __future__ import annotations
-
 import struct
 
 from zlib_ng.zlib_ng import crc32

@@ -3,8 +3,6 @@
 See section 5.2 of the paper.
 """
 
-from __future__ import annotations
-
 from uring.raft_node.raft.messages import Heartbeat, HeartbeatResponse
 from uring.raft_node.raft.state import State
 

@@ -4,8 +4,6 @@ A violation means that consistency is lost or about to be lost, so the node must
 writing anything more.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NoReturn
 

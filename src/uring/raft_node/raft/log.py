@@ -11,8 +11,6 @@ the storage in a Ready.  An entry can be committed while it is still unstable on
 the other nodes can form a majority on their own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from uring.raft_node.raft.invariants import check_contiguous, violated

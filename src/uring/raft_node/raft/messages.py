@@ -4,8 +4,6 @@
 or forwarded (ReadIndex, TransferLeader).
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from msgspec import Struct
@@ -175,5 +173,5 @@ class StorageApplyResponse(Struct, frozen=True, kw_only=True):
     term: int = 0
 
 
-AnyMessage: TypeAlias = Message | StorageAppendResponse | StorageApplyResponse
+type AnyMessage = Message | StorageAppendResponse | StorageApplyResponse
 """Any message that the Raft core accepts, whether from a peer or from the local storage."""

@@ -7,8 +7,6 @@ A follower is in one of three states:
 - *snapshot*: the leader sends no Appends until the follower has received a snapshot.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import deque
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Majority calculations for one set of voters.  A joint configuration combines two results."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Collection, Mapping
 

@@ -1,7 +1,5 @@
 """The public interface of the Raft core: a node without a clock, a disk or a network."""
 
-from __future__ import annotations
-
 from random import Random
 
 from uring.raft_node.raft import election, invariants, membership, replication, snapshots, step

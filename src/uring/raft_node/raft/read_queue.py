@@ -1,7 +1,5 @@
 """The queue of reads that wait for a majority to confirm this node's leadership (thesis 6.4)."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from attrs import Factory, define, frozen

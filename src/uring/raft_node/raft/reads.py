@@ -4,8 +4,6 @@ The leader notes its commit index, and then confirms with a round of heartbeats 
 leader.  The read is served once the state machine has applied that index.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from uring.raft_node.raft.heartbeats import broadcast_heartbeat

@@ -1,7 +1,5 @@
 """The output of the Raft core: batches of work for its owner, and a status report."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from attrs import frozen

@@ -1,7 +1,5 @@
 """Log replication (paper, 5.3 and 5.4): proposing, acknowledging and committing entries."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from uring.raft_node.raft import divergence

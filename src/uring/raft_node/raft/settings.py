@@ -1,7 +1,5 @@
 """Settings of the Raft core: timeouts, limits and optional features."""
 
-from __future__ import annotations
-
 from attrs import field, frozen
 from attrs.validators import ge, gt
 

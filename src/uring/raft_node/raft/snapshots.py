@@ -3,8 +3,6 @@
 See section 7 of the paper.
 """
 
-from __future__ import annotations
-
 from uring.raft_node.raft import divergence, invariants
 from uring.raft_node.raft.messages import AppendResponse, InstallSnapshot
 from uring.raft_node.raft.progress import Progress, ProgressState

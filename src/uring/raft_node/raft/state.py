@@ -5,8 +5,6 @@ modules, as functions that take this state.  :mod:`uring.raft_node.raft.step` di
 message to one of these functions.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from attrs import Factory, define

@@ -4,8 +4,6 @@ The term checks that apply to every message are here, as are the handlers for re
 local storage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any

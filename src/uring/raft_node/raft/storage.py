@@ -1,7 +1,5 @@
 """The interface through which the Raft core reads the durable log, and entry size helpers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

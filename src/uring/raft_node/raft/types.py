@@ -3,8 +3,6 @@
 Node ids are positive integers.  Indexes and terms start at 1; 0 means "before the log".
 """
 
-from __future__ import annotations
-
 import enum
 
 from attrs import define, field, frozen

@@ -13,8 +13,6 @@ and refuses new requests.
 A removed node may be disconnected before it applies its own removal, so the members notify it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

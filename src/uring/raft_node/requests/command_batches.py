@@ -14,14 +14,12 @@ earlier batch.  Commands are requeued in their original order, with one exceptio
 exhausted the budget, called a slow client, moves to the back of the queue.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import insort
 from collections import deque
 from collections.abc import Callable, Sequence
 from operator import attrgetter
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import define, field
 from msgspec import Struct
@@ -56,7 +54,7 @@ REST_SECONDS = 1.0
 """The longest time for which a client that has exhausted a log entry's work budget is held back
 while the store catches up with its disk writes, in seconds."""
 
-Complete: TypeAlias = Callable[[Done, Sequence[Any]], None]
+type Complete = Callable[[Done, Sequence[Any]], None]
 """``complete(done, results)`` fills in missing values in ``results``, then calls ``done``.
 
 Values are missing if the state machine omitted them when it applied the commands.

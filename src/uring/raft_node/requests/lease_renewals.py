@@ -12,8 +12,6 @@ log below cluster version 4, if the access tokens or the leader change while the
 if the leader does not reply.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from itertools import islice

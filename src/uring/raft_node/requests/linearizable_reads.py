@@ -3,8 +3,6 @@
 At most one ReadIndex request is in flight.  All reads that arrive meanwhile share the next one.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

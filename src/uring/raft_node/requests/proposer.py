@@ -1,7 +1,5 @@
 """Proposes command batches: directly on the leader, and otherwise by forwarding them to it."""
 
-from __future__ import annotations
-
 from bisect import insort
 from collections.abc import Sequence
 

@@ -10,8 +10,6 @@ ms.  To keep the reactor responsive, the interpreter's switch interval is shorte
 thread runs.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections import deque
@@ -19,7 +17,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from itertools import groupby
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, field
 from msgspec.structs import replace
@@ -41,7 +39,6 @@ from uring.raft_node.requests.linearizable_reads import WaitingRead
 from uring.raft_node.store.failures import StoreFailed
 from uring.raft_node.store.view import StateView
 
-T = TypeVar("T")
 SWITCH_SECONDS = 0.0001
 QUICK_KEYS = 100
 """A range read gets the full REACTOR_BUDGET only if it asks for at most this many keys."""
@@ -371,7 +368,7 @@ class QueryRunner:
         if not (is_needed and self.read(work, finished, context.planner)):
             call_back(done, instead)
 
-    def read(
+    def read[T](
         self,
         work: Callable[[StateView], T],
         done: Callable[[T | Failure], None],
@@ -397,7 +394,7 @@ class QueryRunner:
         (thread or context.reader).submit(read, done)
         return True
 
-    def compute(self, work: Callable[[], T], is_plan: bool) -> Deferred[T]:
+    def compute[T](self, work: Callable[[], T], is_plan: bool) -> Deferred[T]:
         def compute() -> T:
             with short_switch_interval():
                 return work()

@@ -1,7 +1,5 @@
 """A SHA-256 that is computed in another thread, while its caller prepares the next data."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor

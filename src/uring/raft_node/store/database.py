@@ -1,7 +1,5 @@
 """A data directory's open database, shared by the reactor and several other threads."""
 
-from __future__ import annotations
-
 import math
 import threading
 import weakref

@@ -1,7 +1,5 @@
 """Opening a node's data directory: creating, locking, recovering and verifying it."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A worker thread for disk I/O, so that the reactor does not block on the disk."""
 
-from __future__ import annotations
-
 import math
 import queue
 import threading
@@ -9,7 +7,6 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from attrs import define, field
 from msgspec import Struct
@@ -17,7 +14,6 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorFromThreads
 from twisted.python.failure import Failure
 
-T = TypeVar("T")
 _Report = Callable[[], None]
 """A callable that passes a finished job's result to the job's ``done`` callback."""
 
@@ -63,7 +59,7 @@ class DiskThread:
     _thread: threading.Thread | None = field(default=None, init=False)
     _stopped: Deferred[None] | None = field(default=None, init=False)
 
-    def submit(self, fn: Callable[[], T], done: Callable[[T | Failure], None]) -> None:
+    def submit[T](self, fn: Callable[[], T], done: Callable[[T | Failure], None]) -> None:
         """Run ``fn()`` in the thread, then ``done(result or Failure)`` in the reactor thread.
 
         Raises :exc:`RuntimeError` if :meth:`stop` has been called.

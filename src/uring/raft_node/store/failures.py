@@ -1,7 +1,5 @@
 """The store's exceptions, and the flag that makes it refuse all work after the first failure."""
 
-from __future__ import annotations
-
 from attrs import define
 
 from uring.raft_node.store.leveldb_binding import plyvel

@@ -1,7 +1,5 @@
 """File permissions that keep a data directory's keys and values private to its owner."""
 
-from __future__ import annotations
-
 import os
 import stat
 from contextlib import suppress

@@ -5,8 +5,6 @@ CURRENT names, and LOCK only while it opens the database.  And it deletes a writ
 after it has created one with a higher number.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import suppress

@@ -5,8 +5,6 @@ the leader any more, and so does not need them.  In LevelDB, compactions would r
 times.  Each entry has its own checksum.
 """
 
-from __future__ import annotations
-
 import os
 import weakref
 from bisect import bisect_right

@@ -1,7 +1,5 @@
 """The identity of a data directory: its cluster, node and instance."""
 
-from __future__ import annotations
-
 import hashlib
 
 from attrs import frozen

@@ -11,8 +11,6 @@ the database.  Older records may be overwritten.  Until that happens, their entr
 sent to followers.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import struct

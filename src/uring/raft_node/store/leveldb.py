@@ -1,7 +1,5 @@
 """Opening, reading and flushing LevelDB."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager

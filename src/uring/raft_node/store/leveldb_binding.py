@@ -5,8 +5,6 @@ and wheels for CPython 3.14.  It refuses later versions, for which pip compiles 
 version check here must match those in ``pyproject.toml`` and ``bin/setup.sh``.
 """
 
-from __future__ import annotations
-
 import sys
 
 if sys.version_info < (3, 15):

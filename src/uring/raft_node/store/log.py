@@ -14,8 +14,6 @@ A write takes three steps, so that the reactor never blocks:
 Each step handles batches in the order they were prepared.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator, Sequence
 

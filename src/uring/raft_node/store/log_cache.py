@@ -1,7 +1,5 @@
 """An in-memory cache of the newest Raft log entries."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import define, field

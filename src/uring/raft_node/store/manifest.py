@@ -12,8 +12,6 @@ removed first.  That is safe, because LevelDB deletes the files that a record ma
 after it has synced the record.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Iterator

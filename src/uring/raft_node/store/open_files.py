@@ -6,8 +6,6 @@ blocks immediately.  Deleting a file that is still open only removes its name, w
 blocks are freed when this module closes the file, outside LevelDB's mutex.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from heapq import nlargest

@@ -1,7 +1,5 @@
 """Iteration over stored items, merged with in-memory changes that are not stored yet."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterator, Mapping
 from weakref import WeakSet

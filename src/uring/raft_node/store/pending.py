@@ -6,8 +6,6 @@ batches called *generations*, and only each key's last change in a generation is
 loses nothing, because the Raft log keeps every change until LevelDB has flushed it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping
 

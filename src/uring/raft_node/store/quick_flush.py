@@ -6,8 +6,6 @@ in a thread.  The flush is durable once LevelDB has deleted the memtable's write
 does only after syncing both the new table and the MANIFEST.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path

@@ -6,8 +6,6 @@ checksum (see :mod:`uring.raft_node.raft.encoding`).  The replicated state relie
 checksums, which every read verifies.
 """
 
-from __future__ import annotations
-
 import zlib
 
 import msgspec

@@ -9,8 +9,6 @@ does not depend on how they are split into chunks.
 The new database has no value log, and the previous one, ``db.old``, is deleted after the renames.
 """
 
-from __future__ import annotations
-
 import shutil
 import struct
 from bisect import bisect_left

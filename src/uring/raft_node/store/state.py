@@ -5,8 +5,6 @@ in a batch without a sync, and finally durable when LevelDB is *flushed*.  After
 is that of the last flush, and the node reapplies the later entries from the Raft log.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """A cache of the state's recently read or written records."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sized
 from itertools import islice
 

@@ -1,7 +1,5 @@
 """Writes the state to LevelDB and the value log, and syncs the two in a crash-safe order."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager

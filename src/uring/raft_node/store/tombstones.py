@@ -10,8 +10,6 @@ live key before the gap.  A gap therefore starts immediately after a live key, a
 backward when that key is deleted.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Container, Iterator, Sequence
 from operator import attrgetter

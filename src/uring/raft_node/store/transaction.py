@@ -1,7 +1,5 @@
 """Transactions on the state.  Their changes are stored atomically with the applied index."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Protocol

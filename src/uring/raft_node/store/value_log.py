@@ -12,15 +12,13 @@ stored in LevelDB itself instead or, if it is large, is appended to a file and s
 Once all the changes in a file have been compacted, the next flush deletes the file.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import weakref
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from attrs import define, field
 from zlib_ng.zlib_ng import crc32
@@ -74,7 +72,7 @@ class Pieces(Protocol):
     def __bytes__(self) -> bytes: ...
 
 
-Value: TypeAlias = bytes | Pieces
+type Value = bytes | Pieces
 
 
 def pieces_of(value: Value) -> Iterator[bytes]:

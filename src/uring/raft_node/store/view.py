@@ -1,7 +1,5 @@
 """Point-in-time views of the replicated state, for reading from other threads."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Authenticates tokens, and keeps the :class:`Guard` that enforces each token's permissions."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Requests that create, list and remove access tokens."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import NoReturn
 

@@ -1,7 +1,5 @@
 """Requests that list, add and remove cluster members, or transfer leadership."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred
 
 from uring.core.engine.interface import Engine

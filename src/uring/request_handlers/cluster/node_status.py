@@ -1,7 +1,5 @@
 """Requests for one node's view of the cluster: members, recent events and diagnosed problems."""
 
-from __future__ import annotations
-
 from uring.core.diagnosis.diagnose import diagnose_from_node
 from uring.core.diagnosis.jobs import process_gaps
 from uring.core.engine.interface import Engine

@@ -1,9 +1,7 @@
 """The checks of /readyz, which decide whether a node is ready to serve clients."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from uring.core.engine.interface import Engine
 from uring.request_handlers.arguments import Outcome, Task
@@ -20,7 +18,7 @@ A full disk or an etcd alarm can hit all nodes at the same time.  Marking them a
 stop all traffic, although they can still serve reads and deletes.
 """
 
-Checks: TypeAlias = Mapping[str, tuple[bool, str]]
+type Checks = Mapping[str, tuple[bool, str]]
 """Maps each check's name to whether it passed and a detail message."""
 
 

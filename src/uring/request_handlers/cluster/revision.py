@@ -1,7 +1,5 @@
 """The request with which a new cluster continues the fencing tokens of any earlier one."""
 
-from __future__ import annotations
-
 import time
 
 from uring.core.engine.interface import Engine

@@ -1,7 +1,5 @@
 """Decodes JSON from clients.  Invalid input raises a BadRequest that names the bad field."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

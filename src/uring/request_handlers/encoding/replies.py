@@ -1,10 +1,8 @@
 """Converts engine results and errors to status codes and JSON, for REST and the WebSocket API."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from http import HTTPStatus
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 from attrs import define, field
@@ -119,7 +117,7 @@ class _TextReply(Struct, frozen=True, gc=False):
     data: str | int | None
 
 
-Encode: TypeAlias = Callable[[Any], Any]
+type Encode = Callable[[Any], Any]
 """Serializes an outgoing message.  The format is JSON, except for in-process clients."""
 
 

@@ -1,7 +1,5 @@
 """Represents clients' keys and values in JSON: as text, or as base64 if they are not UTF-8."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

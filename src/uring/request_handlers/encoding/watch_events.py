@@ -1,7 +1,5 @@
 """Converts watch events and snapshots to JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

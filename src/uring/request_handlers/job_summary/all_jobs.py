@@ -1,7 +1,5 @@
 """Requests that are answered from the summary of all jobs, as far as the token may see it."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -7,8 +7,6 @@ in short slices (``pacing.py``).  Each request then filters the result by its to
 (``all_jobs.py``).
 """
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -1,9 +1,7 @@
 """The summary of all schedules, timer sets and assignment sets, and the pass that reads it."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple
 
 from attrs import evolve, frozen
 from twisted.internet.defer import CancelledError
@@ -22,10 +20,10 @@ from uring.request_handlers.partitions import read_view
 from uring.request_handlers.schedules import read_schedules
 from uring.request_handlers.timers.counts import count_timers
 
-JobKind: TypeAlias = Literal["schedules", "timers", "assignments"]
-SummaryKind: TypeAlias = JobKind | Literal["partitions"]
+type JobKind = Literal["schedules", "timers", "assignments"]
+type SummaryKind = JobKind | Literal["partitions"]
 KINDS: tuple[JobKind, ...] = ("schedules", "timers", "assignments")
-View: TypeAlias = dict[str, Any]
+type View = dict[str, Any]
 
 UNAVAILABLE_MAX = 3
 """A pass fails once this many sets in a row are unavailable, instead of waiting for each set."""

@@ -5,9 +5,7 @@ worker's.  So a late request from an earlier process changes nothing.  A generat
 beside a vnode's number does the same for a vnode that has changed meanwhile.
 """
 
-from __future__ import annotations
-
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 from msgspec import Meta
 
@@ -47,9 +45,9 @@ from uring.request_handlers.rings.named_rings import (
     OfRing,
 )
 
-Vnodes: TypeAlias = Annotated[list[tuple[Number, Generation]], Meta(max_length=SIZE_MAX)]
+type Vnodes = Annotated[list[tuple[Number, Generation]], Meta(max_length=SIZE_MAX)]
 """The number and the generation of each vnode."""
-CopyStates: TypeAlias = Annotated[list[tuple[RunLength, CopyState]], Meta(max_length=SIZE_MAX)]
+type CopyStates = Annotated[list[tuple[RunLength, CopyState]], Meta(max_length=SIZE_MAX)]
 
 
 class JoinRing(OfRing, ChangingTask, frozen=True):

@@ -1,7 +1,5 @@
 """Activity charts for timer sets: the request that reads one, and the loop that updates them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads the stored calls of a timer set's ``on_give_up`` callback, and converts them to JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any

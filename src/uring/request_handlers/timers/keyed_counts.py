@@ -9,8 +9,6 @@ results incrementally.  Individual index entries are read in only two places: at
 index, and in the period that contains the cutoff time.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import partial

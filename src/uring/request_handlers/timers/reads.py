@@ -1,7 +1,5 @@
 """Converts timers, with their claims and history, to JSON."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Annotated, Any

@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Annotated, Any, Literal, TypeAlias
+from typing import Annotated, Any, Literal
 
 from attrs import frozen
 from msgspec import Meta
@@ -39,11 +39,11 @@ PAGE_TIMERS_MAX = 200
 SCANNED_MAX = 5000
 """The maximum number of keys that one request reads from each index."""
 
-NamePart: TypeAlias = Annotated[str, Meta(max_length=NAME_BYTES_MAX)]
-ConcurrencyKey: TypeAlias = Annotated[str, Meta(min_length=1, max_length=CONCURRENCY_KEY_BYTES_MAX)]
-Cursor: TypeAlias = Annotated[str, Meta(pattern="^(?:[0-9a-f]{2})*$", max_length=2 * KEY_BYTES_MAX)]
+type NamePart = Annotated[str, Meta(max_length=NAME_BYTES_MAX)]
+type ConcurrencyKey = Annotated[str, Meta(min_length=1, max_length=CONCURRENCY_KEY_BYTES_MAX)]
+type Cursor = Annotated[str, Meta(pattern="^(?:[0-9a-f]{2})*$", max_length=2 * KEY_BYTES_MAX)]
 """A pagination cursor: the last key scanned, without its index prefix, in hexadecimal."""
-StateFilter: TypeAlias = Literal[
+type StateFilter = Literal[
     "all",
     "waiting",
     "late",

@@ -1,12 +1,10 @@
 """The request that sets a timer."""
 
-from __future__ import annotations
-
 import os
 import time
 from datetime import UTC, datetime
 from functools import partial
-from typing import Annotated, Any, Literal, TypeAlias
+from typing import Annotated, Any, Literal
 
 from msgspec import UNSET, Meta, UnsetType
 
@@ -34,9 +32,7 @@ from uring.request_handlers.timers.unknown_sets import unknown_set
 ATTEMPTS = 2000
 """A follower loses nearly every round until the leader has served its own share of a burst."""
 
-Time: TypeAlias = (
-    Annotated[datetime, Meta(tz=True)] | Annotated[float, Meta(ge=0, le=TIME_MAX // 1000)]
-)
+type Time = Annotated[datetime, Meta(tz=True)] | Annotated[float, Meta(ge=0, le=TIME_MAX // 1000)]
 """A time in RFC 3339, or in seconds since the Unix epoch."""
 
 

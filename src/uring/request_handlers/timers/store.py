@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import frozen
 from msgspec.structs import replace
@@ -18,8 +18,6 @@ from uring.core.recipes.jobs.timer_store import SCANNED_MAX, Scan, Scanned, Vers
 from uring.errors import Overloaded
 from uring.request_handlers.arguments import PAGE_BYTES
 from uring.request_handlers.kv import comparison_failed
-
-T = TypeVar("T")
 
 
 @frozen
@@ -59,7 +57,7 @@ class EngineStore:
         yield from [self] * ATTEMPTS
         raise Overloaded(f"{subject} is changing too often; try again later")
 
-    async def map(self, work: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
+    async def map[T](self, work: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
         # Of concurrent writes with the request's idempotency key, only one would be applied.
         return [await work(part) for part in parts]
 

@@ -3,8 +3,6 @@
 A *claim* is the key with which a worker marks a timer as running.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import frozen

@@ -1,7 +1,5 @@
 """Distinguishes a misspelled timer set name from an existing set with no matching timers."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from uring.core.engine.interface import Engine

@@ -9,12 +9,10 @@ The engine already preserves the order of one client's writes.  Two cases need e
   key, a lease, or the rings.  A renewal counts as a read of its lease.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Coroutine, Hashable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, field
 from twisted.internet.defer import Deferred
@@ -37,7 +35,6 @@ from uring.core.keyspace.commands import (
 from uring.request_handlers.encoding import replies
 from uring.request_handlers.websocket.turns import Turn, Turns
 
-T = TypeVar("T")
 RINGS = "rings"
 """The subject of all MRing commands.  A key's subject is its name, and a lease's is its ID."""
 
@@ -117,7 +114,7 @@ class CommandOrder:
         else:
             start()
 
-    async def run(
+    async def run[T](
         self, task: Callable[[], Coroutine[Any, Any, T]], subject: Hashable | None, is_read: bool
     ) -> T:
         """Run ``task`` in its turn.  Unless it only reads, later writes wait until it finishes."""

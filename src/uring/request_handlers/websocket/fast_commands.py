@@ -5,10 +5,8 @@ All other messages, including invalid ones, fall back to
 requests and replies as :mod:`uring.request_handlers.kv`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import Annotated, Any, Literal, TypeAlias
+from typing import Annotated, Any, Literal
 
 import msgspec
 from msgspec import Meta, Struct
@@ -24,7 +22,7 @@ from uring.request_handlers.websocket.messages import PROTOCOLS
 
 RECORD_BYTES_MAX = 16 << 10
 
-_ShortKey: TypeAlias = Annotated[str, Meta(min_length=1, max_length=KEY_BYTES_MAX // 4)]
+type _ShortKey = Annotated[str, Meta(min_length=1, max_length=KEY_BYTES_MAX // 4)]
 """A key short enough to need no size check, even if every character takes four bytes in UTF-8."""
 
 

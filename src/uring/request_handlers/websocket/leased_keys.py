@@ -1,7 +1,5 @@
 """Creates a key together with a lease whose ID the client has chosen, for Lock and Join."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Protocol
 

@@ -1,7 +1,5 @@
 """Implements the Holders message, which finds a lock's holders without reading its whole queue."""
 
-from __future__ import annotations
-
 import math
 
 from uring.core.auth.permissions import Permission

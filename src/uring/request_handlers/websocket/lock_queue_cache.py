@@ -4,8 +4,6 @@ Clients that use the same lock with the same permissions share one copy.  Joinin
 therefore needs no read, and a release wakes only the waiters that it admits.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Sequence

@@ -5,8 +5,6 @@ the same keys, so mutual exclusion holds between both kinds of client.  All esse
 those keys, so a client that reconnects can resume on any node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

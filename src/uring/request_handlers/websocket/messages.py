@@ -5,8 +5,6 @@ Each message is an object whose only field is the command's name, as in ``{"Get"
 commands; a client chooses one with Select.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Literal, TypeAlias
 
@@ -134,7 +132,7 @@ class Cancel(Arguments, frozen=True):
     rid: int
 
 
-Commands: TypeAlias = dict[str, type[Any]]
+type Commands = dict[str, type[Any]]
 """Maps each command's name to the struct type that decodes its arguments."""
 
 

@@ -4,18 +4,16 @@ If a result arrives while the client's send buffer is full, it is discarded and 
 again later.  This limits the memory that a slow client can tie up.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import define, field
 
 from uring.core.engine.callbacks import Done
 
-Ask: TypeAlias = Callable[[Done], None]
+type Ask = Callable[[Done], None]
 """Submits a group of reads to the engine, and passes the results to the given callback."""
 
 

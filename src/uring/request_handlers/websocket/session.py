@@ -1,12 +1,10 @@
 """Handles one WebSocket client's messages.  It does no I/O: replies go to callbacks."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import starmap
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import define, field
 from msgspec import Raw
@@ -36,8 +34,8 @@ from uring.request_handlers.websocket.unlocking import unlock
 from uring.request_handlers.websocket.work.commands import WorkCommands
 from uring.request_handlers.websocket.work.messages import Failed, Join, Leave, Stopped
 
-SendAll: TypeAlias = Callable[[Sequence[bytes]], None]
-Slot: TypeAlias = tuple[replies.BatchReply, int]
+type SendAll = Callable[[Sequence[bytes]], None]
+type Slot = tuple[replies.BatchReply, int]
 """Where a batched command's reply goes: the batch's collector, and the position in the batch."""
 
 READS_MAX = 16

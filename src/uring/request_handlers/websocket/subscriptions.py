@@ -1,10 +1,8 @@
 """Tracks one WebSocket's subscriptions, watches and locks, and sends watch events to the client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from attrs import define, evolve, field
 
@@ -24,7 +22,7 @@ from uring.request_handlers.encoding.watch_events import (
 from uring.request_handlers.websocket import messages as websocket_messages
 from uring.request_handlers.websocket.messages import Subscribe, Unsubscribe, WatchArguments
 
-Send: TypeAlias = Callable[[bytes], None]
+type Send = Callable[[bytes], None]
 
 PROGRESS_SECONDS_MAX = 3600.0
 

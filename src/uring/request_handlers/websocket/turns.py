@@ -4,8 +4,6 @@ A subject's requests form *runs* of consecutive reads or consecutive writes.  Th
 can be in flight together, and the next run starts when all of them have been answered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable
 
 from attrs import define, field

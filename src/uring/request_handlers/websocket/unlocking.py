@@ -9,8 +9,6 @@ be stale, so each revocation lists the keys that it may delete.  If the lease su
 step reads it properly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any

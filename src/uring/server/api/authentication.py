@@ -1,9 +1,7 @@
 """Authenticates each request and selects the routes that enforce its token's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import define, field, frozen
 
@@ -48,7 +46,7 @@ _ABOUT_THE_NODE = PUBLIC | {
     b"/warnings",
 }
 
-MakeRoutes: TypeAlias = Callable[[Engine], tuple[KeyResource, Any]]
+type MakeRoutes = Callable[[Engine], tuple[KeyResource, Any]]
 
 
 def is_about_the_node(request: Any) -> bool:

@@ -1,7 +1,5 @@
 """While a cluster has no tokens, only local clients and those with a certificate may use it."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """The HTTP server, which serves REST at the root and the WebSocket API at /uring."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

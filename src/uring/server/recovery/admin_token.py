@@ -7,8 +7,6 @@ already change any data (docs/operations/security.md).  Existing tokens stay val
 authentication stays enabled.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

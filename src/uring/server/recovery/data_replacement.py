@@ -6,8 +6,6 @@ journal the last to arrive, so a directory with a journal is always complete.  W
 STAGING keeps a node from starting.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

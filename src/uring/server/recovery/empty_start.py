@@ -1,7 +1,5 @@
 """Keeps a node from starting empty while its data is probably somewhere else."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

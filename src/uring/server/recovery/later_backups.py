@@ -5,8 +5,6 @@ Other members notice such a disk only if they have kept running
 has gone further.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

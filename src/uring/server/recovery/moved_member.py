@@ -4,8 +4,6 @@ A copy has the original's IDs, and the leader records whatever address a member 
 operator knows whether the member has moved.
 """
 
-from __future__ import annotations
-
 import shlex
 import socket
 

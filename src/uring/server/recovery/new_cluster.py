@@ -6,8 +6,6 @@ refuses to start from the directory.  An interrupted run therefore can't harm th
 is safe to retry.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

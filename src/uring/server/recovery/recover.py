@@ -5,8 +5,6 @@ the data directory is copied first.  The result is a cluster with a new ID (see
 uring.server.recovery.new_cluster), so old members can't accidentally join it with their old data.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

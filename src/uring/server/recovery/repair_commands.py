@@ -1,7 +1,5 @@
 """Builds the commands that a node prints when it refuses to start on its data."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from pathlib import Path

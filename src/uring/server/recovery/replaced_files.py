@@ -4,8 +4,6 @@ A deployment can swap the folder that contains the data directory, or overwrite 
 tar.  The node would keep writing to the files that it has open, which no restart finds again.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Restores a backup as a new single-node cluster (see uring.server.recovery.new_cluster)."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import closing, nullcontext, suppress

@@ -9,8 +9,6 @@ therefore replaced by a placeholder lease with the same TTL, which no client kno
 keys attached to the placeholder keep other processes waiting until it expires.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import groupby
 

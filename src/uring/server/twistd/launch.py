@@ -4,8 +4,6 @@ twistd shows only the first 100 bytes of an error, as a bytes literal.  It waits
 daemon exits in any other way, and reports success before the reactor runs.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The log file of a daemon, which may change its user."""
 
-from __future__ import annotations
-
 import os
 
 from uring.utils.reactor.twistd_hooks import AppendingLogFile

@@ -1,7 +1,5 @@
 """Names twistd's files after the node's ID, so that a cluster's nodes can share a directory."""
 
-from __future__ import annotations
-
 import getopt
 import sys
 from contextlib import suppress

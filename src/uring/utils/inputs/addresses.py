@@ -1,7 +1,5 @@
 """Helpers for parsing node addresses as users write them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from ipaddress import ip_address

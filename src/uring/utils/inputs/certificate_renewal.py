@@ -1,7 +1,5 @@
 """Reloads certificates when their files change, and defines when to warn about expiry."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import suppress

@@ -4,8 +4,6 @@
 leaves a newline.  None of these is meant to be part of the value.
 """
 
-from __future__ import annotations
-
 import os
 
 from uring.utils.inputs.files import BYTE_ORDER_MARK, holds_data

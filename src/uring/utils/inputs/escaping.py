@@ -1,7 +1,5 @@
 """Escapes control characters in user-supplied text, so that it is safe to print to a terminal."""
 
-from __future__ import annotations
-
 import re
 
 _CONTROL = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")

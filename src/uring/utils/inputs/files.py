@@ -4,8 +4,6 @@ A file with a byte order mark, in UTF-16 or UTF-32, or with Windows line endings
 text as plain UTF-8.  Reads have a size limit, so that passing the wrong file cannot exhaust memory.
 """
 
-from __future__ import annotations
-
 import codecs
 import io
 import json
@@ -13,7 +11,7 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import IO, TypeAlias
+from typing import IO
 
 from uring.utils.inputs.units import format_size
 
@@ -23,7 +21,7 @@ SECRET_BYTES_MAX = 16 << 10
 BYTE_ORDER_MARK = "\ufeff"
 _CHUNK_BYTES = 64 << 10
 
-PathName: TypeAlias = str | os.PathLike[str]
+type PathName = str | os.PathLike[str]
 
 
 class InputError(ValueError):

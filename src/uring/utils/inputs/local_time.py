@@ -1,7 +1,5 @@
 """Formats times for people."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import overload
 

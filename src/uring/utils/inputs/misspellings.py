@@ -1,7 +1,5 @@
 """Detects misspelt names of environment variables, and of keys and fields in files."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 

@@ -1,7 +1,5 @@
 """Finds a name that a JSON object has twice.  msgspec silently keeps the last value."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reads access tokens.  The witness uses this module, so it needs only the standard library."""
 
-from __future__ import annotations
-
 import re
 
 from uring.utils.inputs.environment import unquote

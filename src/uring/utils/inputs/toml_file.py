@@ -1,7 +1,5 @@
 """Reads TOML files, and finds the line number of a key for error messages."""
 
-from __future__ import annotations
-
 import os
 import re
 import tomllib

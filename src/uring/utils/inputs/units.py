@@ -1,7 +1,5 @@
 """Parses and formats durations and sizes, such as 30s, 1h30m, 64MiB or a bare number."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping

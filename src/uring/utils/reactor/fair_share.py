@@ -6,8 +6,6 @@ not delayed.  No request is rejected: a waiting client's socket is simply not re
 backpressure.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Exposes the private parts of twisted.web's HTTPChannel that our subclass needs."""
 
-from __future__ import annotations
-
 from twisted.web.http import HTTPChannel
 
 

@@ -1,7 +1,5 @@
 """Finds the file behind a log observer that ``twist`` or ``twistd`` has created."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.logger import FileLogObserver, FilteringLogObserver

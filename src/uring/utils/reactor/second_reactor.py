@@ -1,7 +1,5 @@
 """A reactor that can run in another thread, beside the global one."""
 
-from __future__ import annotations
-
 from twisted.internet.selectreactor import SelectReactor
 
 

@@ -1,7 +1,5 @@
 """Writes to a socket without waiting for the next reactor iteration."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.tcp import Connection

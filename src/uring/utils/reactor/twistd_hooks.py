@@ -1,7 +1,5 @@
 """Hooks into twistd, which offers none for its log file or for a daemon's start."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

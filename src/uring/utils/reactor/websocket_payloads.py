@@ -4,8 +4,6 @@ autobahn's native extension needs SSE4, and kills the process on other CPUs, suc
 one.  Its fallback loops over each byte in Python.  This code is fast on every CPU.
 """
 
-from __future__ import annotations
-
 import codecs
 
 from autobahn.websocket import protocol

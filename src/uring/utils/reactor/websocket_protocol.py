@@ -1,7 +1,5 @@
 """Exposes the private parts of autobahn's WebSocket server that our subclass needs."""
 
-from __future__ import annotations
-
 from autobahn.twisted.websocket import WebSocketServerProtocol
 
 from uring.utils.reactor import websocket_payloads

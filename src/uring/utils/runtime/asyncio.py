@@ -1,7 +1,5 @@
 """The asyncio runtime, which uses whichever event loop is currently running."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -20,14 +20,13 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Generator, Hashable
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from uring.utils.runtime.thread_pool import InThread
 
 if TYPE_CHECKING:
     from uring.utils.runtime.network import Network
 
-T = TypeVar("T")
 Ended: TypeAlias = Callable[[Any, BaseException | None], None]
 """A completion callback, called with the work's result and its exception (None on success)."""
 
@@ -47,7 +46,7 @@ class Cancellable(Protocol):
         """Cancel the timer or task.  Do nothing if it has already finished."""
 
 
-class Future(Protocol[T]):
+class Future[T](Protocol):
     """A pending result with a single waiter.  Cancelling the waiter cancels the future."""
 
     def done(self) -> bool: ...
@@ -61,7 +60,7 @@ class Future(Protocol[T]):
 class Holder(Protocol):
     """The object that a user's function receives: a partition, a leadership or a scheduled run."""
 
-    async def _in_thread(self, function: Callable[[], T]) -> T: ...
+    async def _in_thread[T](self, function: Callable[[], T]) -> T: ...
 
 
 class Log(Protocol):
@@ -329,7 +328,7 @@ class Runtime(ABC):
             )
         return running
 
-    def start(self, work: Awaitable[T], on_end: Callable[[], object] | None = None) -> Task[T]:
+    def start[T](self, work: Awaitable[T], on_end: Callable[[], object] | None = None) -> Task[T]:
         """Start ``work`` as a task.  The caller is responsible for checking its result or error."""
         return Task(self, work, on_end)
 
@@ -352,7 +351,7 @@ class Runtime(ABC):
     async def sleep(self, seconds: float) -> None:
         await Condition(self).wait(max(0.0, seconds))
 
-    async def timeout(self, seconds: float, work: Awaitable[T]) -> T:
+    async def timeout[T](self, seconds: float, work: Awaitable[T]) -> T:
         """Await ``work``, but cancel it and raise TimeoutError after ``seconds``."""
         task = self.start(work)
         is_late = False
@@ -396,7 +395,7 @@ class Runtime(ABC):
     def _run_in_thread(self, run: Callable[[], None]) -> None:
         threading.Thread(target=run, name="uring-work", daemon=True).start()
 
-    async def to_thread(
+    async def to_thread[T](
         self,
         function: Callable[[], T],
         start: InThread | None = None,

@@ -6,8 +6,6 @@ A forked child inherits the writing end.  ``multiprocessing`` passes it to a chi
 older than any client.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import suppress

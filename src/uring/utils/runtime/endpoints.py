@@ -1,7 +1,5 @@
 """Parses and normalises endpoints: the node addresses that users give to clients."""
 
-from __future__ import annotations
-
 import re
 
 from uring.utils.inputs.addresses import PLAIN, with_scheme

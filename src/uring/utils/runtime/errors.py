@@ -1,7 +1,5 @@
 """Errors for connections that cannot be opened.  Programs import them from the client package."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from uring.errors import Unavailable, UringError

@@ -1,7 +1,5 @@
 """Splits a byte stream into length-prefixed frames."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Runs staggered concurrent attempts and takes the first success (Happy Eyeballs, RFC 8305)."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 
 from uring.errors import Unavailable, UringError

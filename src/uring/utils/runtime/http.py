@@ -1,7 +1,5 @@
 """An HTTP/1.1 client based on h11.  Import this module lazily, because h11 is slow to import."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 import h11

@@ -1,7 +1,5 @@
 """Accepts TCP connections in any runtime."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Detects and works around the standard library patches of gevent and freezegun."""
 
-from __future__ import annotations
-
 import selectors
 import sys
 import time

@@ -1,7 +1,5 @@
 """The interfaces for connections and HTTP requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 

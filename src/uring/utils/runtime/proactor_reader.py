@@ -1,7 +1,5 @@
 """Replaces ``add_reader``, which asyncio's default loop on Windows lacks."""
 
-from __future__ import annotations
-
 from asyncio import AbstractEventLoop
 from collections.abc import Callable
 from contextlib import suppress

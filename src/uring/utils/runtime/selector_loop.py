@@ -13,8 +13,6 @@ this module is imported.  During interpreter shutdown, there may be no backgroun
 run the loop themselves while they wait.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import math
@@ -29,7 +27,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from selectors import EVENT_READ, EVENT_WRITE
-from typing import Any, TypeVar
+from typing import Any
 
 from uring.utils.runtime.base import Log, monotonic
 from uring.utils.runtime.monkey_patching import (
@@ -38,8 +36,6 @@ from uring.utils.runtime.monkey_patching import (
     new_selector,
 )
 from uring.utils.runtime.network import READ_BYTES, Receiver
-
-T = TypeVar("T")
 
 IDLE_SECONDS = 1.0
 """The background thread exits after this long without any sockets or timers."""
@@ -110,7 +106,7 @@ class SelectorLoop:
         """The time at which the background thread's current wait ends; 0 if it is not waiting."""
         self.is_abandoned = False
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         """Call ``function`` while holding the mutex, and then run the callbacks that are ready.
 
         Don't turn this method into a context manager.  A signal handler could raise an exception at

@@ -1,7 +1,5 @@
 """A SIGTERM handler that is installed only while needed, and is not inherited by forks."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

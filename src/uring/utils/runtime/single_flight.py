@@ -1,7 +1,5 @@
 """Keeps many concurrent callers from each sending the same request."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Hashable
 
 from uring.utils.runtime.base import Runtime, Task

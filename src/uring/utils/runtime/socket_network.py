@@ -1,18 +1,14 @@
 """TCP connections based on standard library sockets, for the asyncio and blocking runtimes."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from uring.utils.runtime.base import Future
 from uring.utils.runtime.connector import Address, Connector
 from uring.utils.runtime.monkey_patching import for_threads
 from uring.utils.runtime.network import Receiver, Stream
-
-T = TypeVar("T")
 
 
 class SocketNetwork(Connector):
@@ -33,7 +29,7 @@ class SocketNetwork(Connector):
         self._note_connection(sock)
         return await self._attach(sock, receiver)
 
-    async def _in_thread(self, function: Callable[[], T], discard: Callable[[T], object]) -> T:
+    async def _in_thread[T](self, function: Callable[[], T], discard: Callable[[T], object]) -> T:
         """Call ``function`` in a thread, and return its result.
 
         If the caller is cancelled, the thread keeps running, and ``discard`` cleans up the result.

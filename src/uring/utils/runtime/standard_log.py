@@ -1,7 +1,5 @@
 """Sends the client's log messages to the standard ``logging`` module."""
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A timer for timeouts that must not expire just because this process was paused or busy."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -1,16 +1,13 @@
 """Reuses threads for short blocking work."""
 
-from __future__ import annotations
-
 import queue
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TypeAlias
 
 from uring.utils.runtime.monkey_patching import for_threads
 
-InThread: TypeAlias = Callable[[Callable[[], None]], None]
+type InThread = Callable[[Callable[[], None]], None]
 IDLE_SECONDS = 1.0
 
 

@@ -1,7 +1,5 @@
 """The blocking client's runtime: one event loop per process, shared by all threads."""
 
-from __future__ import annotations
-
 import inspect
 import math
 import os

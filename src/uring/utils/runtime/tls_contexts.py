@@ -4,8 +4,6 @@ This module must use only the standard library, because a helper subprocess of t
 witness) imports it.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """TLS over a plain connection using memory buffers, so that it works the same in every runtime."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable
 from contextlib import suppress

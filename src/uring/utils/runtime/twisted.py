@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorCore, IReactorFDSet, IReadDescriptor
@@ -20,8 +20,6 @@ from uring.utils.runtime.twisted_shutdown import is_in_service, stopped_at_shutd
 if TYPE_CHECKING:
     from uring.utils.runtime.network import Network
 
-T = TypeVar("T")
-
 
 def monotonic_clock(reactor: Any) -> Callable[[], float]:
     """Return a function that reads a monotonic clock that keeps counting during suspend.
@@ -33,7 +31,7 @@ def monotonic_clock(reactor: Any) -> Callable[[], float]:
     return monotonic
 
 
-class DeferredFuture(Deferred[T]):
+class DeferredFuture[T](Deferred[T]):
     """A Deferred with the methods of :class:`uring.utils.runtime.base.Future`."""
 
     def done(self) -> bool:

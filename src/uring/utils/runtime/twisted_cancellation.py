@@ -5,8 +5,6 @@ treq's fail with ResponseNeverReceived, which a retry loop swallows, and a Defer
 If the coroutine is running at the time, Twisted drops the cancellation.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Generator
 from typing import Any

@@ -1,7 +1,5 @@
 """Ends a Twisted program with a failure.  twistd exits with code 0 whenever the reactor stops."""
 
-from __future__ import annotations
-
 import atexit
 import os
 import sys

@@ -1,7 +1,5 @@
 """A Twisted client endpoint that accepts any host name that the resolver can look up."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import define, frozen

@@ -1,7 +1,5 @@
 """TCP connections for the Twisted runtime."""
 
-from __future__ import annotations
-
 import socket
 from types import SimpleNamespace
 from typing import Any

@@ -5,8 +5,6 @@ Twisted handles SIGTERM by stopping the reactor, which abandons every coroutine.
 lease to revoke, so the shutdown waits for the coroutines that continue once ``run()`` has ended.
 """
 
-from __future__ import annotations
-
 import inspect
 import traceback
 from collections.abc import Callable, Iterator

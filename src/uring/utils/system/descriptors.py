@@ -1,7 +1,5 @@
 """Finds the file descriptors of this process.  The functions need POSIX."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Makes files and directories survive a power cut.  All functions block, and can raise OSError."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -3,8 +3,6 @@
 ``os.path`` and ``pathlib`` take any error, such as EACCES or EIO, for a missing file.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

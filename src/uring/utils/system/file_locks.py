@@ -1,7 +1,5 @@
 """Advisory locks on files and folders.  They need POSIX."""
 
-from __future__ import annotations
-
 import struct
 import sys
 

@@ -1,7 +1,5 @@
 """The part of a disk that a ring's worker keeps free, and what is left beside it."""
 
-from __future__ import annotations
-
 import math
 import os
 

@@ -1,7 +1,5 @@
 """Finds how much memory Linux can use for this process's page cache."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The process's limit on open files."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 

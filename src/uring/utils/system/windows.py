@@ -1,7 +1,5 @@
 """Detects and refuses what cannot run on Windows."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Resolves paths against a working directory that a deployment can move or relink."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

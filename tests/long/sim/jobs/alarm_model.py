@@ -1,7 +1,5 @@
 """The guarantees of the alarm that says which store went back in time."""
 
-from __future__ import annotations
-
 import json
 from typing import NamedTuple
 

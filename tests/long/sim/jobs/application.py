@@ -1,7 +1,5 @@
 """As much of a framework as ``reconcile`` needs."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 from uring.integrations.application.base import Application

@@ -1,7 +1,5 @@
 """Items that come, change and go, and the workers that serve them."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from itertools import count

@@ -1,7 +1,5 @@
 """The base class of the workloads that have a database."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial
 

@@ -1,7 +1,5 @@
 """What jobs do, and the guarantees for attempts that schedules and timers share."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from attrs import define

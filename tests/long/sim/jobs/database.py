@@ -3,8 +3,6 @@
 The integrations' SQL is blocking code, so each "thread" is a greenlet that yields at every wait.
 """
 
-from __future__ import annotations
-
 import contextvars
 import inspect
 import logging

@@ -1,7 +1,5 @@
 """The faults of workers, their clocks and their connections, of the quota and of the database."""
 
-from __future__ import annotations
-
 from functools import partial
 
 RATES = {

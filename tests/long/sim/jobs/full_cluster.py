@@ -1,7 +1,5 @@
 """Producers fill the quota during another service's outage.  Afterwards, the backlog must drain."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from tests.long.sim.jobs.quota import QUOTA

@@ -1,7 +1,5 @@
 """The guarantees of ``on_give_up``.  A timer's changes tell when a call is due or withdrawn."""
 
-from __future__ import annotations
-
 import json
 
 from attrs import define, field

@@ -1,7 +1,5 @@
 """Concurrency keys, ``per_key`` and ``rate_limit``: the seed's choices, and their guarantees."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter, defaultdict
 

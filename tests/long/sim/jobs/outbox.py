@@ -1,7 +1,5 @@
 """Timers that are changed in transactions, and run by atomic jobs."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """The rows that say which timers should exist, for the application in ``recovery.py``."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """A process that uses the job layer: it can die, and its clock and its connections can fail."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import cycle
 

@@ -1,7 +1,5 @@
 """The usage that the nodes compare with their quota.  What they admit is up to the product."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from enum import Enum
 from unittest.mock import patch

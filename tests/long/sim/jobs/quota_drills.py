@@ -1,7 +1,5 @@
 """The guarantees of a full cluster that can only be checked while nothing else is wrong."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from tests.long.sim.jobs.quota import CHECK_SECONDS, Level

@@ -1,7 +1,5 @@
 """The guarantees of timers in a full cluster, checked against what their jobs really did."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter, defaultdict
 

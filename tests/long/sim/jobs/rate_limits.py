@@ -1,7 +1,5 @@
 """Callers that share a rate limit, and that wait, give up, or leave while they wait."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from twisted.internet.defer import CancelledError, Deferred

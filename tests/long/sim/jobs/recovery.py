@@ -4,8 +4,6 @@ Before that, most seeds take one of the two stores back, and edit plans without 
 takes effect even if its plan is gone, so only uring keeps it from doing its work twice.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import suppress
 from functools import partial

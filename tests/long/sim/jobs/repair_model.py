@@ -1,7 +1,5 @@
 """What ``reconcile`` must report and achieve, for the application in ``recovery.py``."""
 
-from __future__ import annotations
-
 from tests.long.sim.jobs.repair_writes import RepairWrites, read_timer
 from tests.long.sim.jobs.timer_model import PREFIX
 

@@ -1,7 +1,5 @@
 """What a repair may do to a stored timer.  These checks see each change in the cluster."""
 
-from __future__ import annotations
-
 import json
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ This follows the calm of a run, because the models of the workloads assume a sin
 new cluster has one node, which takes over all addresses.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from types import SimpleNamespace
 from unittest.mock import patch

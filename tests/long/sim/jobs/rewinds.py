@@ -1,7 +1,5 @@
 """Takes the database or the cluster back to an earlier moment, while the programs keep working."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import groupby
 from operator import attrgetter

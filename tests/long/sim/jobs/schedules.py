@@ -1,7 +1,5 @@
 """Schedules that several processes run, and that operators pause, resume and trigger."""
 
-from __future__ import annotations
-
 from attrs import define
 
 from tests.long.sim.jobs.attempts import Attempts, choose_options, perform

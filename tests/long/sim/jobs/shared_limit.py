@@ -1,7 +1,5 @@
 """A backlog under one shared rate limit, without faults: its order, and its use of grants."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from tests.long.sim.jobs.workload import TTL

@@ -1,7 +1,5 @@
 """The guarantees of ``shutdown_timeout``."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from tests.long.sim.jobs.timer_model import PREFIX

@@ -3,8 +3,6 @@
 Every ``set`` has a number of its own as its data, its *version*.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from itertools import count

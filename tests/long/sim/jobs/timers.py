@@ -1,7 +1,5 @@
 """Every public call of a set of timers, from processes that also run its jobs."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The base class of workloads, and the machines that run them."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from twisted.internet.defer import CancelledError

@@ -1,7 +1,5 @@
 """A run that examines the job layer."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """Checks that a ring refuses a superseded copy of a directory, and never the true worker."""
 
-from __future__ import annotations
-
 from tests.long.sim.actors import violated
 
 

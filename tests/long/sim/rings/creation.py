@@ -1,7 +1,5 @@
 """Creates the ring again in an empty cluster, where a new worker serves it before the others."""
 
-from __future__ import annotations
-
 import math
 
 from tests.long.sim.rings.machine import TTL, Machine

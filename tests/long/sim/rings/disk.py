@@ -1,7 +1,5 @@
 """A worker's disk: its directory, its data, and where the data without a state has come from."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from contextlib import suppress
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """Disks that are lost, cloned, restored from a backup, or abandoned although they still exist."""
 
-from __future__ import annotations
-
 import math
 
 from tests.long.sim.rings.machine import TTL, Machine

@@ -1,7 +1,5 @@
 """The faults of workers, and the changes that make vnodes move."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from tests.long.sim.jobs.faults import JobFaults

@@ -1,7 +1,5 @@
 """The file system of the workers' directories, which loses unsynced changes in a power cut."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -4,8 +4,6 @@ An operator's decision gives up the writes so far.  A documented limit excuses t
 affects for the rest of the run, because their history has forked.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 

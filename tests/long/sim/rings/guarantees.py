@@ -1,7 +1,5 @@
 """Checks that each vnode has one owner, and passes what happens on to the checks of the data."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from contextlib import contextmanager
 from itertools import count

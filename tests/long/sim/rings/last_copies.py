@@ -1,7 +1,5 @@
 """Checks that the last copy of an acknowledged write is deleted only if an operator names it."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from tests.long.sim.actors import violated

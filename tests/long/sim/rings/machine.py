@@ -1,7 +1,5 @@
 """A machine that runs one worker process after the other, and the requests that they serve."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 

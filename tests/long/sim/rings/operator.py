@@ -1,7 +1,5 @@
 """The operator, who creates and upgrades the ring, and repairs what the rare faults have done."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Follows the ring's record in the cluster, to learn who owns each vnode at each moment."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

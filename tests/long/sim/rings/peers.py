@@ -1,7 +1,5 @@
 """The connections between workers, which can break, fall silent or deliver late."""
 
-from __future__ import annotations
-
 from collections import deque
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Chooses the rare faults of a run.  It gets at most two, so that it stays short."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from tests.long.sim.rings.creation import Creation

@@ -1,7 +1,5 @@
 """A worker's process: its threads, its connections, and the ways in which it can die."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial
 from traceback import format_exc

@@ -1,7 +1,5 @@
 """Restores the cluster or replaces it with an empty one, while the workers keep running."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from types import SimpleNamespace
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Lost disks whose files return from a continuous backup, which has no matching directory."""
 
-from __future__ import annotations
-
 import math
 
 from tests.long.sim.rings.disk_faults import DiskFault, OldDisk

@@ -1,7 +1,5 @@
 """Takes the cluster back in time under its own ID, as a snapshot of its machine does."""
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from copy import deepcopy

@@ -7,8 +7,6 @@ The uses, and the checks of how keys end, are those of ``tests.long.sim.routers`
 ``ring_ending_checks.py`` lists what differs in a ring.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import ExitStack
 from itertools import count, islice

@@ -1,7 +1,5 @@
 """The program's storage, in which a vnode's data is a list of numbered writes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Conditions that outlast the faults, and that a ring must get through without an operator."""
 
-from __future__ import annotations
-
 STEADY_GAP_SECONDS = 0.3
 STEADY_BLOCK_SECONDS = 0.5
 

@@ -3,8 +3,6 @@
 The disks record where their data has come from, so these checks do not rely on what a worker finds.
 """
 
-from __future__ import annotations
-
 from tests.long.sim.actors import violated
 from uring.core.recipes.rings.fields import is_first
 

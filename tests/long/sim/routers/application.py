@@ -1,7 +1,5 @@
 """The application behind a simulated router: its lifespans, requests and tasks."""
 
-from __future__ import annotations
-
 from attrs import define
 
 from tests.long.sim.routers import habits

@@ -1,7 +1,5 @@
 """Follows the router's keys in the cluster, to learn which leases and records really exist."""
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 The rules and their times are restated here, so that a mistake in ``endings.py`` is not shared.
 """
 
-from __future__ import annotations
-
 import math
 
 from attrs import Factory, define

@@ -1,7 +1,5 @@
 """The faults of a router's workers, and the mistakes of its operators."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from tests.long.sim.jobs.faults import JobFaults

@@ -1,7 +1,5 @@
 """Stands in for the connections between workers.  They can be late, break or be refused."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from tests.long.sim.actors import violated

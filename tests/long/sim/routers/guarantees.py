@@ -1,7 +1,5 @@
 """Checks what a router guarantees.  The package's docstring lists the properties."""
 
-from __future__ import annotations
-
 import math
 from functools import partial
 

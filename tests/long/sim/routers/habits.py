@@ -1,7 +1,5 @@
 """How the application's calls and tasks behave.  Many were not written for a router."""
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

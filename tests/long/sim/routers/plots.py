@@ -1,7 +1,5 @@
 """What happens to the cluster as a whole during a run."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from types import SimpleNamespace
 from unittest.mock import patch

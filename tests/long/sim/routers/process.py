@@ -1,7 +1,5 @@
 """A server's process.  It uses its router as ``integrations/asgi/worker.py`` does."""
 
-from __future__ import annotations
-
 import math
 from functools import partial
 

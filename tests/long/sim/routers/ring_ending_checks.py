@@ -8,8 +8,6 @@
 - "restart": A key starts again in a process only after its previous uses have returned.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from tests.long.sim.routers.ending_checks import EndingChecks

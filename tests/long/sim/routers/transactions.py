@@ -4,8 +4,6 @@ The faults of sockets rarely get this far, because the client retries and the no
 duplicates.  But the router must not rely on either: a call can time out, and etcd recognizes none.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from uring.errors import OutcomeUnknown, UringError

@@ -1,7 +1,5 @@
 """A call or a task in its key's owner.  It stands in for ``Call`` and ``owned.spawn``."""
 
-from __future__ import annotations
-
 import math
 
 from uring.client.routers.uses import Use

@@ -1,7 +1,5 @@
 """A run that examines the workers of a router."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Compares what one process does with what it has been able to observe."""
 
-from __future__ import annotations
-
 import math
 from contextlib import contextmanager
 from typing import NamedTuple

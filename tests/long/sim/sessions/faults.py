@@ -1,7 +1,5 @@
 """The faults of a ``SessionRouter``'s workers, and an outage that outlasts their leases."""
 
-from __future__ import annotations
-
 import math
 
 from tests.long.sim.routers.faults import RouterFaults

@@ -1,7 +1,5 @@
 """Stands in for the connections between a ``SessionRouter``'s workers."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from tests.long.sim.remote import DELAY

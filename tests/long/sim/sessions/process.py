@@ -1,7 +1,5 @@
 """A server's process.  It uses its router as ``worker.py`` and ``draining.py`` do."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from attrs import Factory, define

@@ -1,7 +1,5 @@
 """A run that examines the workers of a ``SessionRouter``."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """A node's port for etcd's clients, and a gRPC client that sends exactly the frames it is given."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Sequence
 from typing import Any, TypeVar

@@ -1,7 +1,5 @@
 """etcd's services Cluster and Maintenance."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred

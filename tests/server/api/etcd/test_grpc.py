@@ -1,7 +1,5 @@
 """etcd's API as gRPC over HTTP/2."""
 
-from __future__ import annotations
-
 import gc
 from typing import Any
 from unittest.mock import patch

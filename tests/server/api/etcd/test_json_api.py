@@ -1,7 +1,5 @@
 """etcd's API as JSON over HTTP/1.1."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from typing import Any

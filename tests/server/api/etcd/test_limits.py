@@ -1,7 +1,5 @@
 """Keys that etcd's clients cannot reach, and very large requests and responses."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from tests.server.api.etcd.base import EtcdTestCase, b64

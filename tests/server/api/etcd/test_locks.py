@@ -1,7 +1,5 @@
 """etcd's services Lock and Election."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred

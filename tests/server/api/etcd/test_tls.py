@@ -1,7 +1,5 @@
 """etcd's API over TLS."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

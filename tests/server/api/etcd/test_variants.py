@@ -1,7 +1,5 @@
 """Less usual forms of requests, and the health checks, which etcd serves, too."""
 
-from __future__ import annotations
-
 import gzip
 import json
 

@@ -1,7 +1,5 @@
 """Watches of etcd's clients."""
 
-from __future__ import annotations
-
 from tests.selection import slow
 from tests.server.api.etcd.watch_support import PROGRESS_SECONDS, WatchTestCase
 from tests.support.commands import delete, put

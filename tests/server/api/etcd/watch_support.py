@@ -1,7 +1,5 @@
 """Watches of etcd's API, on streams that record what they are sent."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import define, field

@@ -1,7 +1,5 @@
 """Checks that a ring can take orders for a backup, and sends them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads what the worker that carries out a rollback reports about it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

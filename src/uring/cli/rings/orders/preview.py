@@ -1,7 +1,5 @@
 """Works out from the backup what a rollback will change, and refuses one that would do harm."""
 
-from __future__ import annotations
-
 import glob
 import posixpath
 import re

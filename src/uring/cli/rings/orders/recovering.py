@@ -1,7 +1,5 @@
 """``uring ring recover`` with ``--from`` or ``--start-empty``."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

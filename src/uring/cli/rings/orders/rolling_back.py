@@ -1,7 +1,5 @@
 """``uring ring rollback``."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Gives a backup to this cluster's ring, once nobody else writes to it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import NamedTuple

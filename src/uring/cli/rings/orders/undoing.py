@@ -1,7 +1,5 @@
 """Finds the second rollback that undoes a first one."""
 
-from __future__ import annotations
-
 import os
 import shlex
 

@@ -1,7 +1,5 @@
 """Follows orders until their vnodes are served, or cannot be."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Mapping
 from typing import Any

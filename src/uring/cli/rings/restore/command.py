@@ -1,7 +1,5 @@
 """Chooses the vnodes, and restores, checks or lists them."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator, Mapping

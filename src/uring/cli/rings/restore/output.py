@@ -1,7 +1,5 @@
 """Says what a restore has, what it lacks, and what to do next."""
 
-from __future__ import annotations
-
 import math
 import shlex
 import time

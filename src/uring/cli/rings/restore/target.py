@@ -1,7 +1,5 @@
 """Hides restored files until all of them are verified and durable."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress

@@ -4,8 +4,6 @@ Any request can be lost or delivered twice, so each transaction checks that the 
 have not changed.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

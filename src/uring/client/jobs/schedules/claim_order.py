@@ -5,8 +5,6 @@ those offers, so the algorithm must not change between releases.  The order only
 and saves requests; a transaction decides which process actually gets a run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import blake2b
 from typing import NamedTuple

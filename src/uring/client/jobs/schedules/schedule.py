@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, get_args
+from typing import TYPE_CHECKING, Any, get_args
 from zoneinfo import ZoneInfo
 
 from attrs import evolve
@@ -46,8 +46,6 @@ from uring.errors import Conflict, NotFound
 
 if TYPE_CHECKING:
     from uring.client.context import Context
-
-T = TypeVar("T")
 
 
 class Schedule(Service):
@@ -231,7 +229,7 @@ class Schedule(Service):
         store = ClientStore(self._context.calls, self._runtime)
         await self._once_stored(partial(update_schedule, store, self.name, change))
 
-    async def _once_stored(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def _once_stored[T](self, call: Callable[[], Awaitable[T]]) -> T:
         """Await ``call()``, and retry on NotFound if this client has just started the schedule.
 
         A schedule is stored in the background, so it may not exist yet right after ``start()``.

@@ -1,7 +1,5 @@
 """Lets each schedule await its own writes, while runs that are due together share transactions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from copy import copy
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """The marker key by which a worker says that it is full, and which timers wait for a limit."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The arguments that limit how many timers a worker starts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Self
 

@@ -1,7 +1,5 @@
 """The public types of a timer and its arguments."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from typing import Generic, Literal, TypedDict
 from zoneinfo import ZoneInfo

@@ -1,7 +1,5 @@
 """Keeps control characters out of the names of new timer sets."""
 
-from __future__ import annotations
-
 from uring.client.calls.keys import KeyCalls
 from uring.core.recipes.jobs.timer_arguments import CONTROL_CHARACTER, unprintable_set_name
 from uring.core.recipes.jobs.timers import TimerKeys

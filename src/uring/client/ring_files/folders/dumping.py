@@ -1,7 +1,5 @@
 """Turns the files of a folder into pieces, and fails unless they form a consistent copy."""
 
-from __future__ import annotations
-
 import gc
 import math
 import os

@@ -4,8 +4,6 @@ Moves and backups both read a vnode's folder without the program's help.  So the
 files that vanish, notice a write that would tear their copy, and leave holes as they are.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -6,8 +6,6 @@ The files are read back as the sender's manifest arrives.  That follows the last
 misplaced write can damage a range that was right before.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

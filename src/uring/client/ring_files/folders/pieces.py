@@ -8,13 +8,11 @@ needs a piece of its own.  Those pieces are padded: the last file or subfolder s
 until the last page, and each page repeats its final byte.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterable, Iterator
 from functools import partial
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 import msgspec
 
@@ -28,7 +26,7 @@ BLOCK_BYTES = 4096
 """The unit in which most file systems allocate space."""
 END_OF_HOLE = memoryview(b"\0")
 
-_Count: TypeAlias = Annotated[int, msgspec.Meta(ge=0)]
+type _Count = Annotated[int, msgspec.Meta(ge=0)]
 
 
 class Check(msgspec.Struct, array_like=True, gc=False):

@@ -5,8 +5,6 @@ has a record of its worker, its ring's size and its directory, which a starting 
 A running worker also holds its root open, to notice if that is replaced.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -1,7 +1,5 @@
 """Keeps incoming vnodes from filling the disk, which the worker's own vnodes need."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from weakref import WeakValueDictionary

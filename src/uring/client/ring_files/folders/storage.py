@@ -1,7 +1,5 @@
 """A ring's storage that keeps each vnode's files in a folder."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Generator, Iterable
 from contextlib import suppress

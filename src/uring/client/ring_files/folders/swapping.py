@@ -7,8 +7,6 @@ new file for an old one.  From then on, the swap can only be finished.  Read-onl
 writable meanwhile, until the *modes* beside the plan are applied.
 """
 
-from __future__ import annotations
-
 import errno
 import gc
 import os

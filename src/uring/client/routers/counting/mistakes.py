@@ -4,8 +4,6 @@ Strangers can cause each of their signs.  So a mistake is only a notice in the w
 never an error in the doctor or a health check.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from http import HTTPStatus

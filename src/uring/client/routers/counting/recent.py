@@ -1,7 +1,5 @@
 """The busiest keys, the slowest keys and the longest stall of about the last minute."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 
 from attrs import Factory, define

@@ -1,7 +1,5 @@
 """Counts each request once, in the worker whose server has received it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from uring.client.routers.counting.recent import Recent

@@ -1,7 +1,5 @@
 """Finds the code that blocks an event loop, which only another thread can see."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 import threading

@@ -1,7 +1,5 @@
 """The names that a Celery application uses in the cluster, based on its ``uring_prefix``."""
 
-from __future__ import annotations
-
 ACTIVE_BEAT = "active-beat"
 """The name suffix of the heartbeat schedule of the ``uring.database`` scheduler.
 

@@ -10,8 +10,6 @@ An alarm exists from a divergence until its repair.  An assignment set's alarm i
 ``problems/~divergence/assignments/SET``.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Literal, TypeAlias
 

@@ -1,7 +1,5 @@
 """Computes when a schedule is due.  Times are in milliseconds since the Unix epoch."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from functools import lru_cache

@@ -12,8 +12,6 @@ and is retried until it succeeds.  A call has its own copy of the run.  An atomi
 recorded under the call's key and ID, so it never makes a retry of the job look like a duplicate.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from uring.core.recipes.jobs.due_times import Timetable

@@ -1,7 +1,5 @@
 """Triggers, retries, pauses and resumes jobs, for both the client and the node's routes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 

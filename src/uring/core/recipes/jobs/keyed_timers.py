@@ -16,8 +16,6 @@ numbers below N.
 conflicts.  Workers watch the entries and slots, so nothing polls.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -6,8 +6,6 @@ run only if the job was running alone, and the client isolates jobs that keep cr
 others.
 """
 
-from __future__ import annotations
-
 from typing import Literal, TypeAlias
 
 import msgspec

@@ -1,7 +1,5 @@
 """Validates the arguments that say when a schedule or timer is due."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime, timedelta
 from functools import lru_cache

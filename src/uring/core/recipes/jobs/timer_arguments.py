@@ -1,11 +1,9 @@
 """Validates the arguments that set a timer, and converts them into a stored record."""
 
-from __future__ import annotations
-
 import math
 import re
 from datetime import datetime, timedelta
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 from zoneinfo import ZoneInfo
 
 import msgspec
@@ -22,7 +20,7 @@ ID_BYTES = 12
 CONTROL_CHARACTER = re.compile("[\x00-\x1f\x7f-\x9f]")
 """The name of a new set must have none.  Stored sets can have them."""
 UNLESS_WAITING: Final = "unless_waiting"
-Replace: TypeAlias = bool | Literal["unless_waiting"]
+type Replace = bool | Literal["unless_waiting"]
 """Whether setting a timer replaces an existing one."""
 _NO_DATA = msgspec.Raw(b"null")
 

@@ -1,7 +1,5 @@
 """Cancels many timers, also while workers are running them or the disk is full."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 

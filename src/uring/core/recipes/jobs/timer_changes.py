@@ -1,7 +1,5 @@
 """The effect of setting or cancelling a timer on the one that is stored under its name."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

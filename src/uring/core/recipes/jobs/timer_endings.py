@@ -6,13 +6,11 @@ the worker also writes the real ending to the key ``timers/SET/ending/NAME`` in 
 and deletes the key afterwards.
 """
 
-from __future__ import annotations
-
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from uring.core.recipes.jobs.timers import Record
 
-Ending: TypeAlias = Literal["succeeded", "failed", "none"]
+type Ending = Literal["succeeded", "failed", "none"]
 """The outcome of an attempt.
 
 A crash counts as "failed".  The value "none" means that the job was snoozed, interrupted or never

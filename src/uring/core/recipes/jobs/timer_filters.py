@@ -1,11 +1,9 @@
 """The filters of listing and bulk cancellation, and the search for the timers that they match."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from enum import Enum
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple
 
 from attrs import frozen
 
@@ -14,7 +12,7 @@ from uring.core.recipes.jobs.timer_store import Scan, Scanned, TimerStore, Versi
 from uring.core.recipes.jobs.timers import Failure, Record, TimerKeys
 from uring.core.recipes.stored_json import HasValue
 
-TimerState: TypeAlias = Literal["given_up", "due"]
+type TimerState = Literal["given_up", "due"]
 TIMER_STATES: Final = ("given_up", "due")
 CANDIDATES_MIN = 200
 """How many timers from an index a page examines, even if fewer are wanted."""

@@ -4,8 +4,6 @@ Each timer name has one key with its most recent events.  A second key, in an in
 time of the latest event, lets workers find the histories that have expired.
 """
 
-from __future__ import annotations
-
 import msgspec
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Distinguishes due timers that are held back by a limit from those that lack a worker."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Computes the timer status that the REST API and the command line show."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from uring.core.recipes.jobs.schedules.views import OVERDUE_SECONDS

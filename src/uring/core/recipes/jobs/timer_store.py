@@ -6,9 +6,7 @@ The client implements it with requests, and the node with its engine.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple, Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Any, NamedTuple, Protocol
 
 OPERATIONS_MAX = 124
 """The maximum number of operations per transaction.  It leaves room for the operation that detects
@@ -60,7 +58,7 @@ class TimerStore(Protocol):
     def tries(self, subject: str) -> Iterator[TimerStore]:
         """Yield a store for each attempt of a compare-and-swap loop, and finally raise an error."""
 
-    async def map(self, work: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
+    async def map[T](self, work: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
         """Return the result of ``work`` for each part.  The calls may run concurrently."""
 
 

@@ -1,7 +1,5 @@
 """The commands that errors and findings recommend for a ring."""
 
-from __future__ import annotations
-
 import shlex
 
 FROM_ANOTHER_RING = "comes from another ring of this name"

@@ -1,9 +1,7 @@
 """The states of a vnode's copies, on their workers' disks and in the ring's record."""
 
-from __future__ import annotations
-
 import hashlib
-from typing import Literal, TypeAlias, TypedDict
+from typing import Literal, TypedDict
 
 from msgspec import Struct
 
@@ -87,7 +85,7 @@ class CopyState(Struct, frozen=True, array_like=True, omit_defaults=True, gc=Fal
         return hashlib.blake2b(text.encode(), digest_size=ID_BYTES).hexdigest()
 
 
-CopyStatus: TypeAlias = Literal["pending", "spare", "kept", "discarded", "unconfirmed"]
+type CopyStatus = Literal["pending", "spare", "kept", "discarded", "unconfirmed"]
 
 
 class Copy(Struct, frozen=True, array_like=True, gc=False):

@@ -1,10 +1,8 @@
 """The limits and types of a ring's stored fields, and the parts of a generation."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import groupby
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 from msgspec import Meta
 
@@ -19,12 +17,12 @@ ID_BYTES = 8
 _COUNTER_BITS = 32
 ID_END = 1 << 30
 
-RunLength: TypeAlias = Annotated[int, Meta(ge=1, le=SIZE_MAX)]
-Generation: TypeAlias = Annotated[int, Meta(ge=0, lt=ID_END << _COUNTER_BITS)]
-Instance: TypeAlias = Annotated[str, Meta(max_length=64)]
-ShortId: TypeAlias = Annotated[str, Meta(max_length=2 * ID_BYTES)]
-WorkerName: TypeAlias = Annotated[str, Meta(min_length=1, max_length=NAME_BYTES_MAX)]
-Seconds: TypeAlias = Annotated[float, Meta(ge=1, le=30 * 24 * 3600)]
+type RunLength = Annotated[int, Meta(ge=1, le=SIZE_MAX)]
+type Generation = Annotated[int, Meta(ge=0, lt=ID_END << _COUNTER_BITS)]
+type Instance = Annotated[str, Meta(max_length=64)]
+type ShortId = Annotated[str, Meta(max_length=2 * ID_BYTES)]
+type WorkerName = Annotated[str, Meta(min_length=1, max_length=NAME_BYTES_MAX)]
+type Seconds = Annotated[float, Meta(ge=1, le=30 * 24 * 3600)]
 
 
 def name_problem(name: str) -> str:

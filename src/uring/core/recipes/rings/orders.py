@@ -1,8 +1,6 @@
 """An operator's order to load a vnode from the file backup."""
 
-from __future__ import annotations
-
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
@@ -14,7 +12,7 @@ REPLACED_NAME = ".replaced"
 """The folder in a storage's root with the files that loads have set aside."""
 REPLACED_MAX = 1024
 """How many of its subfolders a worker lists at a time."""
-FilePatterns: TypeAlias = Annotated[
+type FilePatterns = Annotated[
     tuple[Annotated[str, Meta(min_length=1, max_length=1000)], ...], Meta(max_length=100)
 ]
 

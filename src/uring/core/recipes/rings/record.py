@@ -1,8 +1,6 @@
 """The values that the cluster stores for a ring: its record, and a key for each running worker."""
 
-from __future__ import annotations
-
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
@@ -104,7 +102,7 @@ class JoinAttempt(Struct, frozen=True):
         return last.id not in self.ids and self.count <= last.count
 
 
-ForeignStatus: TypeAlias = Literal["refused", "accepted", "dismissed"]
+type ForeignStatus = Literal["refused", "accepted", "dismissed"]
 
 
 class ForeignDirectory(Struct, frozen=True):

@@ -5,8 +5,6 @@ pass over both finds the suspects.  A suspect is a difference only if its entry 
 and after another call of the ``expected`` function, and no change for it waits in an outbox.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from contextlib import closing
 from typing import Any, NamedTuple

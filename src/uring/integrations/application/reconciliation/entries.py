@@ -1,11 +1,9 @@
 """Reads the expected and the stored entries of a set.  An entry is a timer or an item."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define
 
@@ -41,8 +39,6 @@ from uring.integrations.sql.item_backend import outbox_name
 from uring.integrations.sql.item_changes import change_items, rows_to_add
 from uring.integrations.sql.outbox_table import Row
 from uring.integrations.sql.timer_changes import rows_to_set
-
-T = TypeVar("T")
 
 
 @define
@@ -103,7 +99,7 @@ class Entries(ABC):
         """Return the entries whose job has committed since they were read, or can still do so."""
         return set()
 
-    def ask(self, request: Callable[[ClientStore], Awaitable[T]]) -> T:
+    def ask[T](self, request: Callable[[ClientStore], Awaitable[T]]) -> T:
         context = self.application.context
 
         async def ask() -> T:

@@ -1,7 +1,5 @@
 """The outboxes through which the program can change a set."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext, suppress
 
 from uring.errors import NotSupported, Unavailable

@@ -7,8 +7,6 @@ The writer does not notice all direct changes.  The function is therefore called
 entries whose expectation has changed since their repair are repaired again.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Reconciles all of a program's sets, and reports the result."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from contextlib import nullcontext, suppress
 from typing import Any, NamedTuple

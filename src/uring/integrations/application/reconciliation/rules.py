@@ -1,7 +1,5 @@
 """Decides how a stored timer or item differs from the expected one."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Literal, NamedTuple, TypeAlias
 

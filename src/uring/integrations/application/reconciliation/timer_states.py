@@ -3,8 +3,6 @@
 Read the timers' records first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import NamedTuple

@@ -14,8 +14,6 @@ an entry's placeholder, and it rewrites the guard first, which stops its predece
 A repair therefore needs no lock, and neither undoes a change nor repeats a run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Elects the active beat, and makes it resign if it fails or hangs."""
 
-from __future__ import annotations
-
 import logging
 import math
 import time

@@ -1,7 +1,5 @@
 """Copies the entries of ``beat_schedule`` to the database."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Updates django-celery-beat's rows, without waiting for locks or undoing others' changes."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager

@@ -5,8 +5,6 @@ django-celery-beat still loads the rows and decides when they are due.  uring re
 failed sends.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import time

@@ -1,7 +1,5 @@
 """Stores the alarms in the cluster, and reports them as problems of this process."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime

@@ -4,8 +4,6 @@ Workers check continuously.  Other processes run it only after activity or a hea
 while there is an alarm.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextvars
 import math
@@ -13,7 +11,6 @@ import os
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TypeAlias
 
 from uring.client.calls.keys import KeyCalls
 from uring.client.configuration import TESTING_VARIABLE
@@ -41,7 +38,7 @@ HEALTH_SECONDS = 0.5
 """How long a health check waits for the result of the check that it has started."""
 STOP_SECONDS = 2.0
 """How long closing the client, or exiting, waits for the steps of the last activity."""
-Sets: TypeAlias = Callable[[], Collection[str]]
+type Sets = Callable[[], Collection[str]]
 
 
 def is_enabled(backend: Backend) -> bool:

@@ -5,11 +5,9 @@ with the lower count went back.  Nobody steps while that is so, and later traffi
 erase the evidence.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from attrs import define, evolve, field, frozen
 
@@ -25,7 +23,6 @@ from uring.integrations.sql.divergence.rows import CounterRow, CounterRows
 from uring.integrations.sql.outbox_guards import keys_of
 from uring.utils.batching import batched
 
-T = TypeVar("T")
 STEPS = 2
 """The steps for an activity.  After only one, a cluster that has lost it would look as if the
 step were still in progress."""
@@ -146,7 +143,7 @@ class Pairs:
         found = self.for_each(is_in_use, listed)
         return {name for name, is_used in zip(listed, found, strict=True) if is_used}
 
-    def for_each(self, request: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
+    def for_each[T](self, request: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
         return self.backend.wait(self._cluster.map(request, parts)) if parts else []
 
     @property

@@ -1,7 +1,5 @@
 """The database's half of the pairs: one row of the fence table for each set."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from typing import NamedTuple

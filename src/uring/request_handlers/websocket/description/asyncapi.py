@@ -1,7 +1,5 @@
 """Generates the WebSocket API's AsyncAPI document from the message types."""
 
-from __future__ import annotations
-
 import inspect
 from functools import cache
 from typing import Any

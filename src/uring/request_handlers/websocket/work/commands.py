@@ -1,7 +1,5 @@
 """Runs the commands of the protocol ``Work`` for one connection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Checks the command Failed, and stores an item's error where a Python worker would."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from uring.core.keyspace.commands import Txn

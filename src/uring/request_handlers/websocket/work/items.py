@@ -9,8 +9,6 @@ falls far behind, the node forgets which items have changed, and later scans the
 Only the names of removed items must be kept.
 """
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ Only a confirmation releases a partition.  After a resume, the node cannot know 
 has started one, so it asks for a confirmation even if it has sent no Start itself.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple

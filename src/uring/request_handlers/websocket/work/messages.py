@@ -1,8 +1,6 @@
 """The messages of the protocol ``Work``.  Their docstrings appear in /asyncapi.json."""
 
-from __future__ import annotations
-
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 from msgspec import Meta, Struct
 
@@ -19,10 +17,10 @@ from uring.request_handlers.arguments import (
     Ttl,
 )
 
-Comparisons: TypeAlias = Annotated[
+type Comparisons = Annotated[
     list[dict[str, Any]], Meta(description="The field compare of a Txn that saves a checkpoint")
 ]
-JoinRid: TypeAlias = Annotated[int, Meta(description="The rid of the Join on this connection")]
+type JoinRid = Annotated[int, Meta(description="The rid of the Join on this connection")]
 
 
 class Join(Arguments, frozen=True):

@@ -1,7 +1,5 @@
 """Writes the report of a worker that uses the protocol ``Work``."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Ends a restarting worker's grace, so that one slow partition does not hold the others back."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from attrs import define, field

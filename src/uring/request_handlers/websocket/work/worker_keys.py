@@ -1,7 +1,5 @@
 """Creates a worker's keys when it joins, and changes them when it leaves."""
 
-from __future__ import annotations
-
 from typing import Any, Self
 
 import msgspec

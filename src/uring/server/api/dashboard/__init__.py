@@ -3,8 +3,6 @@
 Start with ``index.html``.  ``app.js`` loads the data, and each panel has its own script.
 """
 
-from __future__ import annotations
-
 from html import escape
 from importlib.resources import files
 

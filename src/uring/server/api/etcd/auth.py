@@ -5,8 +5,6 @@ password.  The node returns that uring token as etcd's auth token, which the cli
 every call.  A client that sends no token gets the role that is assigned to its TLS certificate.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import define

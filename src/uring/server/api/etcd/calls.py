@@ -1,7 +1,5 @@
 """Call dispatch that is shared by the gRPC and JSON transports."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

@@ -3,8 +3,6 @@
 As in etcd, each node publishes its own client URL on startup.  The URLs are stored in system keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import count, filterfalse
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """The etcd API's errors.  Clients identify them by both status code and exact message."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from google.protobuf.message import DecodeError

@@ -1,7 +1,5 @@
 """The gRPC transport for the etcd API, on top of HTTP/2."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Coroutine, Sequence
 from contextlib import suppress

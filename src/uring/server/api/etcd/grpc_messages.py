@@ -1,7 +1,5 @@
 """gRPC's wire format: headers, trailers, message prefixes and compression."""
 
-from __future__ import annotations
-
 import math
 import zlib
 from urllib.parse import quote

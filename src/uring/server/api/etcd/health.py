@@ -1,7 +1,5 @@
 """gRPC's Health service and etcd's HTTP health probes.  Neither requires a token."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec

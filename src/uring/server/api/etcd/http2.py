@@ -5,8 +5,6 @@ The h2 library is too slow: this implementation handles several times as many ca
 Only header compression (HPACK) comes from a library.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import Any, ClassVar

@@ -4,11 +4,8 @@ Results are cached because decoding a header block takes longer than serving a s
 depends on the block and on the connection's earlier blocks, so the caches take both into account.
 """
 
-from __future__ import annotations
-
 from copy import copy
 from functools import lru_cache
-from typing import TypeAlias
 
 from hpack import Decoder
 from hpack.exceptions import HPACKError
@@ -16,7 +13,7 @@ from hpack.table import HeaderTable
 
 from uring.core.etcd_protocol.http2_frames import HEADER_BYTES_MAX, Http2Error, Reason
 
-Headers: TypeAlias = dict[bytes, bytes]
+type Headers = dict[bytes, bytes]
 
 KNOWN_MAX = 64
 """The maximum number of header blocks in each cache."""

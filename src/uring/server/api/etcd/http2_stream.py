@@ -1,7 +1,5 @@
 """An HTTP/2 stream, which carries one request and its response."""
 
-from __future__ import annotations
-
 import struct
 from collections import deque
 from typing import Protocol

@@ -1,11 +1,9 @@
 """The etcd API as JSON over HTTP/1.1, with the same paths as etcd's gRPC gateway."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Coroutine, Sequence
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import parse_qs
 
 import msgspec
@@ -36,7 +34,6 @@ from uring.server.api.http.large_bodies import send_pieces
 from uring.server.api.http.request import UringRequest
 
 VERSIONS = msgspec.json.encode({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION})
-T = TypeVar("T")
 _TOKENS = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[{}]', re.DOTALL)
 """Matches JSON strings and braces.  Strings are matched so that braces inside them are skipped."""
 REQUESTS_MAX = 4096
@@ -140,7 +137,7 @@ class JsonRequest(UringRequest):
         else:
             self.answer(replies.Response(200, pieces[0]))
 
-    def _run(self, work: Coroutine[Any, Any, T]) -> Deferred[T]:
+    def _run[T](self, work: Coroutine[Any, Any, T]) -> Deferred[T]:
         """Start ``work`` and return its Deferred, which is cancelled if the client disconnects."""
         running = Deferred.fromCoroutine(work)
         self.notifyFinish().addErrback(lambda reason: running.cancel())

@@ -1,7 +1,5 @@
 """etcd's KV service, which reads and modifies keys."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from itertools import accumulate
 from typing import Any

@@ -4,10 +4,8 @@ The result is a list of byte strings (pieces).  The pieces are never joined, bec
 takes as long as serving a thousand small requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable, Iterator
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import define, field, frozen
 from google.protobuf.message import Message
@@ -31,7 +29,7 @@ _WITH_LISTS = frozenset(("responses", "response_range", "response_delete_range",
 """The fields whose messages can contain long lists themselves."""
 _LENGTH_DELIMITED = 2
 """The wire type of a nested message."""
-_Steps: TypeAlias = Generator[tuple[int, int]]
+type _Steps = Generator[tuple[int, int]]
 """An encoder in the form of a generator, which yields how many items and bytes it has written."""
 
 

@@ -1,7 +1,5 @@
 """etcd's Lease service."""
 
-from __future__ import annotations
-
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read, write
 from uring.core.etcd_protocol import messages as m

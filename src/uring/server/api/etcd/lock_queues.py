@@ -1,7 +1,5 @@
 """The cached queues of etcd's Lock and Election services, and the wait for a change in one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 

@@ -5,8 +5,6 @@ contender with the oldest key holds the lock or is the leader.  The keys have th
 etcd's client libraries.
 """
 
-from __future__ import annotations
-
 import secrets
 from contextlib import suppress
 from functools import partial

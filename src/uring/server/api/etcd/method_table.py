@@ -1,7 +1,5 @@
 """The table of etcd RPCs, with their gRPC names and JSON API paths."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 

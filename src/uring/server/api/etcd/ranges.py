@@ -4,8 +4,6 @@ A gRPC message starts with its length, so the whole response must be built in me
 it is sent.  To bound memory usage, large ranges are processed one at a time.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import AsyncExitStack
 

@@ -1,7 +1,5 @@
 """Builds the header that every etcd response includes."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from uring.core.engine.interface import Engine

@@ -1,7 +1,5 @@
 """The listening port for etcd clients."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """The interfaces between a streaming call's handler (Receiver) and its transport (Stream)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Protocol
 

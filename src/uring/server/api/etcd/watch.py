@@ -1,7 +1,5 @@
 """etcd's Watch service, which multiplexes several watches on one stream."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import count
 from typing import Any

@@ -1,11 +1,9 @@
 """Encodes watch responses.  Watches with the same options share the encoded result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 from operator import attrgetter
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from uring.core.engine.interface import Engine
 from uring.core.etcd_protocol.encoding import Fields, to_json, to_json_items
@@ -20,7 +18,7 @@ RESPONSE_BYTES = 1 << 20
 4 MiB, because many clients reject larger messages."""
 _FRAGMENT = WatchResponse(fragment=True).SerializeToString()
 
-Responses: TypeAlias = Sequence[tuple[bytes, bytes]]
+type Responses = Sequence[tuple[bytes, bytes]]
 """Encoded responses, each split into the bytes before and after the watch ID.  Watches can share
 these responses, because each watch inserts its own ID when sending."""
 

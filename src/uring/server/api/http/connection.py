@@ -4,8 +4,6 @@ It serves plain requests (simple single-key requests, see ``fast_parser.py``) di
 all others to twisted.web.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.protocol import connectionDone

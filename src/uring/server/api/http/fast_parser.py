@@ -3,8 +3,6 @@
 Every other request is left to twisted.web, including any that must be rejected.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

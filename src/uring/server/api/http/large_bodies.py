@@ -3,8 +3,6 @@
 Writing the whole body in one call would block other clients while Twisted copies it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from typing import Any

@@ -4,8 +4,6 @@ If these connections were simply closed, a node with too many clients would fail
 and be restarted.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

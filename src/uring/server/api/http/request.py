@@ -1,7 +1,5 @@
 """Validates the headers and size of requests that twisted.web has parsed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any

@@ -1,10 +1,8 @@
 """The base class for REST routes, which passes requests to the engine and returns JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from functools import cached_property, partial, wraps
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from attrs import define
 from msgspec.structs import replace
@@ -32,8 +30,6 @@ from uring.server.api.rest.parameters import (
     refuse_unknown_parameters,
 )
 from uring.utils.inputs.repeated_names import require_unique_names
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 def _add_for_matching(add: Callable[[Any], None], rule: Any) -> None:
@@ -63,7 +59,9 @@ class RouteTable:
         self._routes: list[tuple[str, dict[str, Any], Callable[..., Any]]] = []
         self._error_handlers: list[tuple[type[Exception], Callable[..., Any]]] = []
 
-    def route(self, path: str, query: Collection[str] = (), **options: Any) -> Callable[[F], F]:
+    def route[F: Callable[..., Any]](
+        self, path: str, query: Collection[str] = (), **options: Any
+    ) -> Callable[[F], F]:
         """Add a route.
 
         Unless it only reads, it refuses conditional headers, and parameters that ``query`` lacks.
@@ -85,7 +83,7 @@ class RouteTable:
 
         return add
 
-    def handle_errors(self, kind: type[Exception]) -> Callable[[F], F]:
+    def handle_errors[F: Callable[..., Any]](self, kind: type[Exception]) -> Callable[[F], F]:
         def add(handler: F) -> F:
             self._error_handlers.append((kind, handler))
             return handler

@@ -1,7 +1,5 @@
 """The REST routes for cluster members, tokens and backups."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import define, field

@@ -9,8 +9,6 @@ sends an ``Idempotency-Stamp`` (a number from GET /stamp), the retry is safe no 
 duplicate arrives.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The metrics for what ``uring doctor`` would say: a node's findings, and workers' problems."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, get_args

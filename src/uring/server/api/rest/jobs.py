@@ -1,7 +1,5 @@
 """The REST routes for schedules, timers and assignments."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import define

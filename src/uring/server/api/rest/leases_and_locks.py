@@ -1,7 +1,5 @@
 """The REST routes for leases, and for listing and breaking locks."""
 
-from __future__ import annotations
-
 from attrs import define
 from twisted.web.http import Request
 

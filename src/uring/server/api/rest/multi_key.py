@@ -1,7 +1,5 @@
 """The REST routes that involve several keys: listings, deletions, batches and transactions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import define

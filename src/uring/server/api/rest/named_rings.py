@@ -1,7 +1,5 @@
 """The REST routes that only named rings have.  ``ring.py`` has those of every ring."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import define

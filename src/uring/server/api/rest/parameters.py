@@ -1,7 +1,5 @@
 """Strict decoding of REST paths and query strings.  Invalid input raises BadRequest."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import Any

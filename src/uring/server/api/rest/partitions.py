@@ -1,7 +1,5 @@
 """The REST routes for inspecting partitions and for operator actions on them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import define

@@ -1,7 +1,5 @@
 """The REST routes for rate limits."""
 
-from __future__ import annotations
-
 import time
 from functools import cached_property
 from math import ceil

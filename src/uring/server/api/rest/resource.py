@@ -1,7 +1,5 @@
 """Combines all REST routes into one app, and converts errors to responses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from importlib.resources import files
 from typing import Any

@@ -1,7 +1,5 @@
 """The metrics for the progress and the problems of rings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from attrs import define

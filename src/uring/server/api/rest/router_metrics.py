@@ -1,7 +1,5 @@
 """The metrics for the workers of routers."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 

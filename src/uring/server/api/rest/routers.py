@@ -1,7 +1,5 @@
 """The REST routes of routers."""
 
-from __future__ import annotations
-
 from attrs import define
 from msgspec import Struct
 from twisted.web.http import Request

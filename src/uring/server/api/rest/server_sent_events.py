@@ -1,7 +1,5 @@
 """GET /watch, which streams a watch as server-sent events until either side closes it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,9 +1,7 @@
 """The single-key REST routes, used by both twisted.web and the fast parser."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 from msgspec.structs import replace
 from twisted.logger import Logger
@@ -49,7 +47,7 @@ from uring.server.api.rest.parameters import (
 
 _log = Logger(namespace="uring.rest")
 
-Respond: TypeAlias = Callable[[Response], None]
+type Respond = Callable[[Response], None]
 PREFIXES = (b"/kv/", b"/data/")
 METHODS = frozenset({b"GET", b"POST", b"PUT", b"DELETE"})
 _ALLOWED = b"DELETE, GET, HEAD, OPTIONS, POST, PUT"

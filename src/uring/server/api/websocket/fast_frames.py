@@ -1,7 +1,5 @@
 """A fast parser and encoder for the most common WebSocket frames (RFC 6455)."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 

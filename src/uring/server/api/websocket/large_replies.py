@@ -4,8 +4,6 @@ Other clients are served between fragments.  Small replies to the same client ha
 current large reply is complete.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any

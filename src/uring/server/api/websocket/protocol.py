@@ -1,7 +1,5 @@
 """Extends autobahn's WebSocket protocol with a fast path for complete text frames."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Protocol
 

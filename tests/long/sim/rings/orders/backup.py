@@ -1,7 +1,5 @@
 """The ring's backup, and the ``BackupSource`` of a worker.  A write's parity is its tenant."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from contextlib import suppress
 

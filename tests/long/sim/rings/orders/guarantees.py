@@ -1,7 +1,5 @@
 """Checks what orders do, and tells the other checks which writes an operator has given up."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The incidents that lead to an order, and the faults that strike while it is open."""
 
-from __future__ import annotations
-
 import math
 from functools import partial
 

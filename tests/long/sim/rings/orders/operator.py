@@ -1,7 +1,5 @@
 """An operator who has a backup, and sends the same requests as the commands."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from tests.long.sim.rings.operator import RingOperator

@@ -1,7 +1,5 @@
 """A run in which a ring's workers have a backup, and are ordered to load from it."""
 
-from __future__ import annotations
-
 import math
 
 from attrs import evolve

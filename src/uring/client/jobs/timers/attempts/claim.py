@@ -1,7 +1,5 @@
 """The step that claims a due timer, and then starts its job."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any

@@ -5,8 +5,6 @@ whole worker, or all slots of a concurrency key, while timers wait for them.  Ev
 does not fail, because a liveness probe would kill every attempt of a job that is only slow.
 """
 
-from __future__ import annotations
-
 from uring.client.jobs.run import Run
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.problems import Problem

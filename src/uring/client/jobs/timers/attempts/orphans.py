@@ -1,7 +1,5 @@
 """Finds orphaned claims, whose workers are gone, and releases them as crashed attempts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The step that deletes a timer's claim, and updates its record, its index and its history."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable, Sequence
 from contextlib import suppress

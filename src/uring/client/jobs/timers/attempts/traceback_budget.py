@@ -1,7 +1,5 @@
 """Limits how many timers get a traceback, which can be twenty times as large as the timer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from uring.client.jobs.results import Result

@@ -1,16 +1,14 @@
 """Validates the filter arguments of ``list`` and ``cancel_many``."""
 
-from __future__ import annotations
-
 import math
-from typing import Any, TypeAlias
+from typing import Any
 
 from uring.client.errors import InvalidValue
 from uring.core.recipes.argument_checks import check_text
 from uring.core.recipes.jobs.timer_arguments import check_concurrency_key
 from uring.core.recipes.jobs.timer_filters import NO_KEY, TIMER_STATES, NoKey, TimerFilter
 
-KeyFilter: TypeAlias = str | NoKey | None
+type KeyFilter = str | NoKey | None
 
 
 def prefix_to_cancel(prefix: str | None, concurrency_key: KeyFilter, state: str | None) -> str:

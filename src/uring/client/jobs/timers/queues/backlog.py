@@ -3,8 +3,6 @@
 Each running timer occupies one of its key's numbered *slots*, which enforces ``per_key``.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from contextlib import suppress
 from itertools import count, islice

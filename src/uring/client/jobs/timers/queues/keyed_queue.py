@@ -13,7 +13,7 @@ from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple
 
 from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.queues.backlog import Backlog
@@ -37,7 +37,7 @@ ARRIVALS_MAX = 100
 CONTESTED_PER_WORKER = 4
 """How many keys for each worker may be passed over to avoid another conflict."""
 
-OnKeyChange: TypeAlias = Callable[[str, bool, bool], None]
+type OnKeyChange = Callable[[str, bool, bool], None]
 """Takes a key, whether it can start a timer, and whether another worker has just started one."""
 
 _ASLEEP = -1000

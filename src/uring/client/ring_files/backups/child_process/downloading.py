@@ -1,7 +1,5 @@
 """Reads the vnodes that a worker must load."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import time

@@ -8,8 +8,6 @@ answers three questions:
 - Has another copy of this disk written to it?  :class:`Sequence` numbers the worker's writes.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import secrets

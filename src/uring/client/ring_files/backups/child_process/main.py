@@ -4,8 +4,6 @@ Its arguments are the worker's process ID, the root, the directory, the backup's
 ``backup_keep``.  Its standard input is a socket to the worker.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import socket
@@ -15,7 +13,6 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -79,7 +76,6 @@ from uring.core.recipes.rings.advice import ring_command
 from uring.utils.system.descriptors import close_inherited
 from uring.utils.system.file_locks import find_lock_holder
 
-T = TypeVar("T")
 SCRATCH_NAME = "backup-scratch"
 """The folder in the worker's directory where copies wait until they are stored."""
 PARENT_CHECK_SECONDS = 0.2
@@ -344,7 +340,7 @@ class Copier:
                 self._make_room()
         return Published(outcomes)
 
-    def _making_room(self, write: Callable[[], T]) -> T:
+    def _making_room[T](self, write: Callable[[], T]) -> T:
         while True:
             try:
                 return write()

@@ -7,8 +7,6 @@ A pass builds on the :class:`LatestManifest`, and gives its copies to a :class:`
 :class:`OwnedVnode` keeps what one ownership knows from pass to pass, and starts the pruning.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import os

@@ -9,8 +9,6 @@ chunk's number can be lower than that of the pass which has renewed it, but that
 for longer.
 """
 
-from __future__ import annotations
-
 import os
 from collections import deque
 from io import FileIO

@@ -8,8 +8,6 @@ In a bucket, a late duplicate of its PUT could bring a manifest back without its
 expired one is only *retired*, and is deleted once the newest manifest does not name it.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from bisect import bisect_left

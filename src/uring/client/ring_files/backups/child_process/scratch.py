@@ -4,14 +4,12 @@ Only the child process may run this, because closing a file releases all of its 
 it, including SQLite's.  Nothing here touches the backup's folder, which could hang.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from io import FileIO
-from typing import NamedTuple, Protocol, TypeAlias
+from typing import NamedTuple, Protocol
 
 from uring.client.ring_files.backups.shared.format import CHUNK_BYTES
 from uring.client.ring_files.folders.files import (
@@ -24,7 +22,7 @@ from uring.client.ring_files.folders.space import Reservation
 from uring.utils.system.file_checks import exists
 
 HEARTBEAT_SECONDS = 0.25
-Digests: TypeAlias = dict[tuple[int, int], str]
+type Digests = dict[tuple[int, int], str]
 """The SHA-256 of chunks, by their offset and length."""
 
 

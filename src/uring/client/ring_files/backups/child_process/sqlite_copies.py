@@ -24,8 +24,6 @@ The first attempt takes no lock.  Later ones take read locks, to help the databa
 A write lock would fail programs that have no busy timeout, so none is ever taken.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -19,8 +19,6 @@ pass deletes it, and makes a new copy.  Only a write during one of this process'
 unnoticed, until the next comparison.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import os

@@ -4,8 +4,6 @@ Only this module connects to SQLite, and never to a live file.  The application 
 SQLite, or extensions, so the schema may be unusable here.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import time

@@ -1,7 +1,5 @@
 """Remembers which blocks of a mirror were written, so that a pass can store only those."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from io import FileIO

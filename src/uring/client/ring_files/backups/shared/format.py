@@ -24,7 +24,7 @@ import secrets
 import stat
 from collections.abc import Iterable
 from itertools import groupby
-from typing import Annotated, NamedTuple, TypeAlias
+from typing import Annotated, NamedTuple
 from urllib.parse import quote, unquote_to_bytes
 
 import msgspec
@@ -47,8 +47,8 @@ TENURE_GAP_SECONDS = 0.002
 PROGRESS_SECONDS = 10.0
 """How often a long pass writes its progress, to show others that the backup is in use."""
 
-_Count: TypeAlias = Annotated[int, Meta(ge=0, le=1 << 62)]
-_Time: TypeAlias = Annotated[float, Meta(ge=0, le=1e11)]
+type _Count = Annotated[int, Meta(ge=0, le=1 << 62)]
+type _Time = Annotated[float, Meta(ge=0, le=1e11)]
 
 
 class Header(Struct, frozen=True):

@@ -4,8 +4,6 @@ After an upgrade, a running worker talks to a child of the new release.  So keep
 which are the messages' tags, and give each new field a default.
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import msgspec

@@ -3,8 +3,6 @@
 Every ``FolderStorage`` imports this, so it imports neither the format nor a store.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Iterator

@@ -5,8 +5,6 @@ scattered writes cost one object together, instead of a megabyte each.  The entr
 :class:`FileDigest` of the result, because intact objects alone do not prove that they fit together.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import zlib

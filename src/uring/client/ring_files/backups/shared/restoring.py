@@ -5,8 +5,6 @@ download.  Pruning can delete a state while it is being read, so a missing chunk
 only if its manifest still exists.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import os
@@ -17,7 +15,7 @@ from contextlib import closing, suppress
 from datetime import datetime
 from functools import partial
 from itertools import batched, pairwise, takewhile
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from msgspec.structs import asdict, replace
 
@@ -310,7 +308,6 @@ def _describe(
 
 # -- verifying and writing its files ---------------------------------------------------------------
 
-T = TypeVar("T")
 _READ_AHEAD_CHUNKS = 32
 """Limits the memory for chunks that must wait for their turn."""
 _WRITE_BYTES = 1 << 16
@@ -353,7 +350,7 @@ class Reader:
     def sequence_of(self, worker: str) -> int:
         return max((each.sequence for each in self._progress if each.worker == worker), default=0)
 
-    def for_each(self, work: Callable[[int], T], vnodes: Collection[int]) -> dict[int, T]:
+    def for_each[T](self, work: Callable[[int], T], vnodes: Collection[int]) -> dict[int, T]:
         """Work on several vnodes at a time, if the store is remote.  An error stops them all."""
         tasks = self.backup.store.tasks
         futures: dict[int, Future[T]] = {}

@@ -4,8 +4,6 @@ The command applies this to the backup's newest state, and the worker to its own
 worker changes what the command has listed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Set
 from typing import NamedTuple
 

@@ -19,7 +19,7 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from uring.client.named_rings.errors import BackupError, Overtaken, VolumeFull, shown
 from uring.core.recipes.rings.fields import SIZE_MAX
@@ -295,8 +295,6 @@ def _sync_file(path: str) -> None:
 
 # -- overlapping the calls that wait for a distant store -------------------------------------------
 
-T = TypeVar("T")
-R = TypeVar("R")
 _WAKE_SECONDS = 0.25
 _RESULTS_PER_THREAD = 8
 
@@ -314,7 +312,7 @@ class Pool:
         self._executor = ThreadPoolExecutor(threads) if threads else None
         self._room = threading.Semaphore(threads + backlog)
 
-    def submit(self, call: Callable[[], R]) -> Future[R]:
+    def submit[R](self, call: Callable[[], R]) -> Future[R]:
         if self._executor is None:
             return _call_now(call)
         while not self._room.acquire(timeout=_WAKE_SECONDS):
@@ -323,14 +321,14 @@ class Pool:
         future.add_done_callback(lambda _: self._room.release())
         return future
 
-    def result(self, future: Future[R]) -> R:
+    def result[R](self, future: Future[R]) -> R:
         self._wait_for(future)
         return future.result()
 
-    def run(self, call: Callable[[], R]) -> R:
+    def run[R](self, call: Callable[[], R]) -> R:
         return self.result(self.submit(call))
 
-    def map(self, call: Callable[[T], R], items: Iterable[T]) -> Generator[R]:
+    def map[T, R](self, call: Callable[[T], R], items: Iterable[T]) -> Generator[R]:
         """Yield the results in order.  Once the generator has ended, none of its calls runs."""
         pending: deque[Future[R]] = deque()
         limit = _RESULTS_PER_THREAD * self._threads
@@ -347,7 +345,7 @@ class Pool:
             for future in [each for each in pending if not each.cancel()]:
                 self._wait_for(future)
 
-    def _wait_for(self, future: Future[R]) -> None:
+    def _wait_for[R](self, future: Future[R]) -> None:
         self._heartbeat()
         while not future.done():
             wait([future], _WAKE_SECONDS)

@@ -3,8 +3,6 @@
 The child sends heartbeats until it replies, so a long pass is not mistaken for a hanging mount.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket
@@ -13,7 +11,7 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import IO, TypeVar
+from typing import IO
 
 import msgspec
 
@@ -32,7 +30,6 @@ from uring.client.ring_files.backups.shared.options import BackupOptions
 from uring.client.witness.launcher import interpreter
 from uring.utils.runtime.monkey_patching import for_threads
 
-R = TypeVar("R", bound=Message)
 PROGRAM = "uring.client.ring_files.backups.copier"
 DATABASE_SECONDS = 2.0
 """How long the child may hold a database without progress.  Writers may be waiting for it."""
@@ -73,7 +70,7 @@ class Child:
         except OSError as error:
             raise BackupError(f"its child process cannot be started: {error}") from error
 
-    def call(self, request: Request, kind: type[R]) -> R:
+    def call[R: Message](self, request: Request, kind: type[R]) -> R:
         """Return the reply.  Raises BackupError."""
         assert self._socket_and_replies is not None
         connection, replies = self._socket_and_replies

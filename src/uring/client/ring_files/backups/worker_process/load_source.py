@@ -4,8 +4,6 @@ A child process of its own downloads the files, so that a load never waits for a
 then swaps them for the vnode's current files.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ The owner deletes its files after a move, so the vnode's later writes would be i
 a backup is unreachable, a worker counts as writing to the one that its directory remembers.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A schedule's history: its most recent attempts, stored in a ring buffer of keys."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from uring.core.recipes.jobs.schedules.keys import CRASHES, HISTORY, STATE

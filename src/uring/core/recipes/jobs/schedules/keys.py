@@ -9,8 +9,6 @@
 - ``beats/``: the state of the ``uring.database`` scheduler (``core/recipes/jobs/celery_names.py``).
 """
 
-from __future__ import annotations
-
 PREFIX = "schedules/"
 LIVE = f"{PREFIX}live/"
 """The prefix of the keys that are watched by every process that runs schedules."""

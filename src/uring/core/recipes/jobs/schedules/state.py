@@ -5,8 +5,6 @@ at executing a run.  A schedule is *external* if another scheduler, such as Cele
 its due times.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Literal, Self
 

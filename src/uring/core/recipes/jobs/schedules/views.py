@@ -1,7 +1,5 @@
 """Renders schedules as JSON for the API.  Times in the output are in seconds."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The ``manage.py uring_reconcile`` command, which compares timers and items with the data."""
 
-from __future__ import annotations
-
 import traceback
 from typing import Any
 

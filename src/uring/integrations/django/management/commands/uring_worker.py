@@ -1,7 +1,5 @@
 """The ``manage.py uring_worker`` command, which runs the project's schedules and timers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
