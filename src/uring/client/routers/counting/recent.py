@@ -7,7 +7,6 @@ from attrs import Factory, define
 from uring.core.recipes.worker_reports import (
     KEY_LENGTH,
     RECENT_SECONDS,
-    N,
     busiest_keys,
     slowest_keys,
     top_keys,
@@ -83,7 +82,7 @@ class Recent:
         return _shortened([(key, round(seconds, 3)) for key, seconds in slowest_keys(waits)])
 
 
-def _shortened(ranking: list[tuple[str, N]]) -> tuple[tuple[str, N], ...]:
+def _shortened[N: (int, float)](ranking: list[tuple[str, N]]) -> tuple[tuple[str, N], ...]:
     """Return plain strings, because msgspec does not encode a SecretKey."""
     return tuple(
         (str(key) if len(key) <= KEY_LENGTH else key[: KEY_LENGTH - 1] + "…", figure)
