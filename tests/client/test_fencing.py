@@ -217,17 +217,14 @@ class RestoredKeysTests(HoldersTestCase):
         values = self.cluster.engine.state._values
         return {key: value for key, value in values.items() if key.startswith(stored(prefix))}
 
-    def restore(self, records):
+    def restore(self, records, wait=2 * TTL):
         self.cluster.leave()
         self.cluster.away = False
         self.cluster.engine.state.put_all(records)
-        self.compact()
-
-    def compact(self):
         for _ in range(3):
             self.cluster._carry_out("Txn", {"then": [put_op("filler", "")]})
         self.cluster.engine.submit([Compact(self.cluster.engine.position().revision)], list)
-        self.pass_time(TTL)
+        self.pass_time(wait)
 
     def assert_tokens_rise(self, count):
         tokens = [each.token for each in self.holders]
@@ -235,15 +232,23 @@ class RestoredKeysTests(HoldersTestCase):
         self.assertTrue(self.holders[-1].is_held)
 
     def test_partition_that_had_moved_and_returned_gets_a_higher_token(self):
-        part = self.holder_of(self.client.partitions("jobs", 1), self.hold)
+        part = self.holder_of(self.client.partitions("jobs", 1, ttl=TTL), self.hold)
         records = self.back_up(part.key)
         part.stop(None)
         self.pass_time(1)
         self.restore(records)
         self.assert_tokens_rise(3)
 
+    def test_restored_partition_waits_for_the_lease_because_a_forgotten_owner_may_run(self):
+        part = self.holder_of(self.client.partitions("jobs", 1, ttl=TTL), self.hold)
+        records = self.back_up(part.key)
+        part.stop(None)
+        self.pass_time(1)
+        self.restore(records, wait=TTL / 2)
+        self.assertEqual([each.is_held for each in self.holders], [False, False])
+
     def test_partition_that_had_moved_away_gets_a_higher_token(self):
-        part = self.holder_of(self.client.partitions("jobs", 1, worker="one"), self.hold)
+        part = self.holder_of(self.client.partitions("jobs", 1, ttl=TTL, worker="one"), self.hold)
         records = self.back_up(part.key)
         successor = self.admin.partitions("jobs", 1, worker="one", grace=0)
         self.holder_of(successor, self.hold)

@@ -51,7 +51,11 @@ class HeldLease:
     """The (key, value) pair that proves this lease is ours, even if a new cluster reuses its ID."""
     is_lost: bool = field(default=False, init=False)
     is_outdated: bool = field(default=False, init=False)
-    """Whether the cluster was replaced, so that the tokens taken under this lease mean nothing."""
+    """Whether the cluster was replaced, so that the tokens taken under this lease mean nothing.
+
+    Such a lease is left to expire.  A restored cluster may have forgotten that its work has moved
+    to another process, which needs up to a TTL to notice the restore.
+    """
     _times: MutableSequence[float] = field(factory=lambda: [0.0] * 3, init=False)
     """The deadlines shared with the witness; see :data:`uring.client.witness.program.BY_WORKER`."""
     _given_up_at: float = field(default=0.0, init=False)
@@ -117,7 +121,7 @@ class HeldLease:
         """
         self.give_up()
         try:
-            if self.id:
+            if self.id and not self.is_outdated:
                 # NotFound means that the lease has expired, or that an earlier attempt revoked it.
                 with suppress(NotFound):
                     await self.calls.revoke(self.id)
@@ -135,7 +139,7 @@ class HeldLease:
         """
         self.stop()
         self._is_discarded = True
-        if self.id and not self._users:
+        if self.id and not (self._users or self.is_outdated):
             self.calls.former.add(self.calls, self.id, self.own_key)
 
     def add_user(self) -> None:

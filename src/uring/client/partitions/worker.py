@@ -335,6 +335,7 @@ class Membership:
             async for keys, changed in changes:
                 if changes.has_gone_back:
                     # The restored keys have outdated tokens.  A new lease gets higher ones.
+                    self._lease.is_outdated = True
                     self._finish("the cluster has gone back in time")
                     return
                 for key in changed:
