@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
+	"go.etcd.io/etcd/etcdserver/api/v3rpc/rpctypes"
 )
 
 const (
@@ -71,9 +72,6 @@ func (all *calls) make(call func(context.Context)) {
 	all.count++
 	if took > all.longest {
 		all.longest = took
-		if took > time.Second {
-			log.Print("a call took ", took)
-		}
 	}
 }
 
@@ -115,8 +113,13 @@ func repeat(call func(context.Context, *clientv3.Client, int)) figures {
 	return all.since(began)
 }
 
+// putOne retries a write that the server gives up during a stall, so that the whole stall counts.
 func putOne(ctx context.Context, client *clientv3.Client, number int) {
-	must(client.Put(ctx, key(number), string(value(number))))
+	reply, err := client.Put(ctx, key(number), string(value(number)))
+	for err == rpctypes.ErrTimeout {
+		reply, err = client.Put(ctx, key(number), string(value(number)))
+	}
+	must(reply, err)
 }
 
 func getOne(ctx context.Context, client *clientv3.Client, number int) {
