@@ -1,6 +1,6 @@
-"""The interface through which a storage gives its worker a backup.
+"""The interface through which a worker starts and stops its storage's file backup.
 
-The backup is built on the ring, so the ring knows it only through this hook.
+The backup's code imports this package, so this package cannot import it in turn.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ class RunningBackup(Protocol):
     """The bucket's URL, or "" if the backup is in a folder."""
 
     async def finish(self, seconds: float) -> None:
-        """Try a last round, while the vnodes are still this worker's."""
+        """Back up the vnodes once more, for at most ``seconds``, before the worker exits."""
 
     async def close(self) -> None:
         """Stop, and return once nothing reads the vnodes' files any more."""
 
 
 class BackupHook(ABC):
-    """A storage with a backup has one in its attribute ``_uring_backup``."""
+    """Starts a storage's backup.  The worker finds it in the storage's ``_uring_backup``."""
 
     @abstractmethod
     def start(self, resources: Resources, membership: Membership) -> RunningBackup:

@@ -14,7 +14,7 @@ _SHOWN_LENGTH = 120
 
 
 def shown(path: str) -> str:
-    """Return the end of a path, so that a failure's reason has room for the cause."""
+    """Shorten a path to its end, so that a message of limited length has room for the cause."""
     text = repr(path)[1:-1]
     return text if len(text) <= _SHOWN_LENGTH else f"...{text[-_SHOWN_LENGTH:]}"
 
@@ -57,7 +57,10 @@ class DamagedBackup(BackupError):
 
 
 class NewerManifest(DamagedBackup):
-    """A manifest is as unusable here as a damaged one, but no restore may pass over it."""
+    """A newer uring has written this index of a vnode's backup, so it cannot be read here.
+
+    Unlike a damaged manifest, it must not be skipped in favour of an older one.
+    """
 
     def __init__(self, path: str, number: int) -> None:
         super().__init__(f"the manifest {shown(path)} is from a newer uring; upgrade this one")
@@ -74,7 +77,7 @@ class Overtaken(BackupError):
 
 
 class CopiedDisk(BackupError):
-    """The worker's disk may be a snapshot or a clone.  ``steps`` are the ways out."""
+    """The worker's disk may be a snapshot or a clone.  ``steps`` tell the operator what to do."""
 
     def __init__(self, message: str, steps: Iterable[str]) -> None:
         super().__init__(message)
@@ -82,7 +85,7 @@ class CopiedDisk(BackupError):
 
 
 class BucketError(BackupError):
-    """A request has failed, which says nothing about the backup's content."""
+    """A request to the backup's bucket has failed.  That does not mean that anything is damaged."""
 
     def __init__(
         self,
@@ -104,10 +107,10 @@ class DamagedCopy(StorageRefused, ValueError):
 
 
 class FilesInUse(StorageRefused):
-    """A dump could be torn, because something still writes to the vnode's files."""
+    """A vnode cannot be sent consistently, because something still writes to its files."""
 
     is_quiet: Callable[[], bool] | None = None
-    """A blocking function that returns whether the files were left alone since its last call."""
+    """A blocking function that returns whether the files are unchanged since its last call."""
 
     @classmethod
     def of_open_file(cls, path: str) -> FilesInUse:

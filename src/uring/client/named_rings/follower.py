@@ -26,7 +26,7 @@ PAUSE_SECONDS_MAX = 2.0
 
 
 class OwnerTable(dict[int, Owner | None]):
-    """The running owner of each vnode in one state.  Any thread can look one up."""
+    """Maps each vnode to its running owner, or None, in one state of the ring.  Thread-safe."""
 
     def __init__(self, state: RingState) -> None:
         self.size = len(state.vnodes)
@@ -62,7 +62,8 @@ class RingFollower:
         self._calls = RingCalls(context, name)
         self._read_at = 0
         self._wanted = 0
-        """The number of the last read that somebody needs.  Reads are numbered as they start."""
+        """Reads are numbered as they start.  The follower keeps reading until it reaches this
+        one."""
         self._started = 0
         self._finished = 0
         self._error: UringError | None = None
@@ -95,7 +96,7 @@ class RingFollower:
         await self.changed.until(lambda: self.state is not state or self._is_closed, timeout)
 
     async def until(self, holds: Callable[[RingState], object], timeout: float | None) -> bool:
-        """Wait until the state meets a condition, which may depend on the workers' progress."""
+        """Wait until ``holds(state)``.  Meanwhile, even announcements of progress cause a read."""
         self._progress_waiters += 1
         try:
             await self.read()
@@ -180,7 +181,7 @@ class RingFollower:
                     await self._pause()
 
     async def _matters(self, change: Change) -> bool:
-        """Return whether a change needs a read.  Workers ignore each other's announcements."""
+        """Return whether a change needs a read.  Mere progress needs one only for :meth:`until`."""
         is_progress = change.event.get("Changed", {}).get("is_progress")
         if is_progress and not self._progress_waiters:
             return False

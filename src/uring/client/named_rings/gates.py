@@ -38,8 +38,8 @@ class Ownership:
 class Gates:
     """Each vnode's gate is open, draining or closed.
 
-    A draining gate waits for its blocks to end.  It admits only urgent blocks, for which waiting
-    could mean a deadlock.
+    A draining gate waits for its blocks to exit.  It admits only *urgent* blocks: those nested in a
+    block that a drain is waiting for, which would otherwise deadlock.
     """
 
     def __init__(self, in_loop: InLoop, on_idle: Callable[[int], None]) -> None:
@@ -91,7 +91,7 @@ class Gates:
         return vnode in self._open
 
     def is_idle(self, vnode: int) -> bool:
-        """Return whether no block is open, not even one whose ownership has ended."""
+        """Return whether the vnode has no open block, not even one from an earlier ownership."""
         return not self._blocks.get(vnode)
 
     def blocks(self, vnode: int) -> frozenset[object]:
@@ -127,7 +127,7 @@ class Gates:
         return False
 
     def revoke(self, vnode: int) -> None:
-        """Close a gate immediately.  Its open blocks will fail."""
+        """Close a gate without draining it.  Its open blocks raise LockLost when they exit."""
         ownership = self._open.pop(vnode, None) or self._draining.pop(vnode, None)
         if ownership is not None:
             ownership.is_revoked = True
@@ -148,7 +148,7 @@ FIRST_SECONDS = 0.1
 SECOND_SECONDS = 2.0
 SECONDS_MAX = 64.0
 POLL_SECONDS = 0.1
-"""How often blocks in the way are looked at.  A notification would slow down every block's end."""
+"""How often to check on blocks that delay a handoff.  Notifying would slow down every block."""
 REPORTED_SECONDS = 6.0
 
 
@@ -156,7 +156,7 @@ class DrainPolicy(Protocol):
     """Decides when a handoff drains a vnode, and for how long."""
 
     def goes_alone(self, number: int) -> bool:
-        """Return whether the vnode would keep the others of a batch closed for too long."""
+        """Return whether to send the vnode alone, because its drain would hold up a batch."""
 
     def is_postponed(self, number: int) -> bool:
         """Return whether a drain would do harm now, or would fail again."""
@@ -165,14 +165,14 @@ class DrainPolicy(Protocol):
         """Return how long the vnode's drain may take."""
 
     def draining(self, numbers: Sequence[int]) -> AbstractContextManager[None]:
-        """Return a context manager that surrounds a drain.  It may reopen a gate to end that."""
+        """Return a context manager to wrap a drain in.  It may abort one by reopening the gate."""
 
     def forget(self, number: int) -> None: ...
 
     def clear(self) -> None: ...
 
     def review(self, now: float) -> float:
-        """Report the vnodes that blocks have held up for long.  Return when to look again."""
+        """Report the vnodes whose drains have long been failing.  Return when to check again."""
 
 
 @define
@@ -184,7 +184,7 @@ class _Failure:
 
 
 class Drains:
-    """The :class:`DrainPolicy` for ``serving`` blocks, which end by themselves."""
+    """The :class:`DrainPolicy` of a worker without a router, which only waits for the blocks."""
 
     def __init__(self, gates: Gates, problems: ProblemGroup, seconds: Callable[[], float]) -> None:
         self._seconds = seconds

@@ -1,8 +1,8 @@
 """Receives vnodes from the worker that owns them.  ``handoff_sender.py`` has the other end.
 
-The sender deletes its copy on the strength of this worker's word, and either process can crash, or
-be paused, between any two steps.  So the receiver stores each claim durably before it makes it, and
-destroys nothing that might be the last copy:
+The sender deletes its copy once this worker says that it has the data, and either process can
+crash, or be paused, between any two steps.  So the receiver makes each step durable before it tells
+the sender, and deletes nothing that might be the last copy:
 
 1. It checks the offer against a state that was read after the offer had arrived.  A watched state
    could be too old to show that the sender has lost the vnode.
@@ -44,11 +44,11 @@ from uring.core.recipes.rings.state import Parties
 from uring.utils.runtime.base import Task
 
 BUSY_SECONDS = 1.0
-"""How long a transfer waits for the other tasks of its vnodes."""
+"""How long an incoming transfer waits for other tasks and blocks to let go of its vnodes."""
 
 
 class TransferService:
-    """The port's service for transfers."""
+    """Handles the connections on the worker's port over which other workers send vnodes."""
 
     def __init__(
         self, ring: str, worker: str, vnodes: LocalVnodes, get_session: Callable[[], Session | None]
@@ -57,7 +57,8 @@ class TransferService:
         self._vnodes = vnodes
         self._get_session = get_session
         self._attempts: dict[int, tuple[int, int]] = {}
-        """For each vnode, the sender's lease and the number of its newest attempt."""
+        """For each vnode, the lease of its last sender, and the number of that sender's newest
+        attempt, so that a delayed older one is refused."""
 
     async def handler_for(self, hello: Hello) -> ConnectionHandler:
         parties = hello.parties
@@ -75,7 +76,7 @@ class TransferService:
 
 
 class IncomingTransfer:
-    """One incoming transfer, from a sender that has proved who it is."""
+    """One incoming transfer, from a sender that has been authenticated."""
 
     def __init__(
         self,
@@ -91,7 +92,7 @@ class IncomingTransfer:
         self._channel = channel
         self._attempts = attempts
         self._generations: dict[int, int] = {}
-        """The vnodes that are being received."""
+        """The generation of each vnode that is being received."""
         self._failed: dict[int, str] = {}
         """The reason for each vnode that was refused, or whose storage call has failed."""
 
@@ -124,14 +125,14 @@ class IncomingTransfer:
         return "the vnode is still in use" if method is None else f"{method} has not returned"
 
     def _abort_if_pointless(self) -> None:
-        """Free the vnodes as soon as the commit is impossible, even if the sender is silent."""
+        """Abort once the sender can no longer commit, so that a silent one blocks no vnode."""
         state = self._session.state
         may_commit = all(self._parties.may_commit(state, *it) for it in self._generations.items())
         if not (self._session.is_active and may_commit):
             self._channel.abort()
 
     async def _receive(self, offer: Offer, claimed: Sequence[int]) -> None:
-        """Run the steps of the module's docstring."""
+        """Check the offer, clear the vnodes, load the pieces, and mark the vnodes "received"."""
         channel = self._channel
         state = await self._session.read()
         if not self._parties.are_alive(state):

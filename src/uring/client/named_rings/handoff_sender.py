@@ -28,18 +28,21 @@ from uring.core.recipes.rings.state import Parties, RingState
 from uring.errors import UringError
 
 CLOSED_SECONDS = 0.2
+"""How long sending a batch should take.  Requests for its vnodes wait meanwhile."""
 CLOSED_SECONDS_MAX = 1.0
-"""How long sending a batch should take, because its vnodes are closed meanwhile."""
+"""The limit to which that time is raised if commits are slow."""
 OVERRUN_MAX = 2
-"""A batch ends early if it takes this many times as long."""
+"""A batch leaves its remaining vnodes to the next one after this many times its planned time."""
 GROWTH_MAX = 16
-"""A batch is at most this many times as large as the one from which its size was estimated."""
+"""The batch size grows to at most this many times the number of vnodes that were just sent."""
 STALL_SECONDS = 8.0
-"""How long the first attempt for a single vnode waits for progress."""
+"""How long the transfer of a single vnode may make no progress.  Each failure doubles this."""
 BATCH_STALL_SECONDS = 2.0
-"""A batch gives up sooner, so that one vnode does not keep the others closed."""
+"""How long a batch may make no progress.  It is short, so that one vnode cannot block the
+others."""
 SLOT_SECONDS = 1.0
-"""How long a transfer that waits for open blocks or for quiet files counts towards ``parallel``."""
+"""After a transfer has waited this long for blocks to exit, or for writes to its files to stop, it
+no longer counts towards the limit ``parallel``, so that another one can start."""
 
 
 def create_drain_policy(resources: Resources) -> DrainPolicy:
@@ -50,10 +53,10 @@ def create_drain_policy(resources: Resources) -> DrainPolicy:
 
 
 class Handoffs:
-    """Sends vnodes in batches, which share their syncs, reads and commits.
+    """Sends vnodes in batches, which share their disk syncs and their requests to the cluster.
 
-    After a failure, a vnode is sent alone, and only when no other one is ready.  If a whole
-    transfer has failed, the same goes for all vnodes of its target, until one of them arrives.
+    A vnode that has failed is retried alone, and only when no other one is ready.  If a whole
+    transfer has failed, that applies to all vnodes for its target, until a transfer succeeds.
     """
 
     def __init__(self, resources: Resources) -> None:
@@ -66,9 +69,9 @@ class Handoffs:
         self._transfers: dict[Transfer, str] = {}
         """The target of each running transfer."""
         self._active: set[Transfer] = set()
-        """The transfers that count towards ``parallel``."""
+        """The transfers that count towards ``parallel``, the limit on simultaneous transfers."""
         self._drained = 0
-        """The number of transfers that wait to become active again, with their vnodes closed."""
+        """How many transfers have closed their gates, and wait for a place in ``_active``."""
         self._batch_size = 1
         self._wanted_seconds = CLOSED_SECONDS
         self._attempts = 0
@@ -108,7 +111,7 @@ class Handoffs:
             resources.vnode_tasks.start(batch, partial(self._run, session, transfer, target, batch))
 
     def _withdraw_reports_of_dead_targets(self, state: RingState) -> None:
-        """The nodes report a dead worker once.  A report from each sender would bury that cause."""
+        """Stop reporting failed transfers to dead workers, which would bury the nodes' report."""
         for work in self._retries.failed():
             target = state.names.get(state.vnodes[work].target) if isinstance(work, int) else work
             if target not in state.processes:
@@ -151,7 +154,7 @@ class Handoffs:
         return self._retries.is_due(number) and not self._drains.is_postponed(number)
 
     def _is_reachable(self, target: str) -> bool:
-        """After a failed transfer, allow only one attempt at a time."""
+        """Return whether a transfer to ``target`` may start.  A failing one gets one at a time."""
         if not self._retries.has_failed(target):
             return True
         return self._retries.is_due(target) and target not in self._transfers.values()
@@ -231,7 +234,7 @@ class Handoffs:
     async def _wait_until_quiet(
         self, transfer: Transfer, is_quiet: Callable[[], bool], deadline: float
     ) -> bool:
-        """Return whether to send again.  During a long wait, let another transfer run instead."""
+        """Wait for writes to the vnode's files to stop, and return whether they have in time."""
         resources = self._resources
         seconds = resources.runtime.seconds
         began = seconds()
@@ -294,10 +297,10 @@ class Handoffs:
 
 
 class Transfer:
-    """One attempt to hand over vnodes that the caller has claimed, and that are being served.
+    """One attempt to hand over some served vnodes, which the caller has claimed.
 
-    A gate that has closed stays closed.  The reconciler then opens or drops the vnode, depending on
-    who owns it.
+    It never reopens a gate that it has closed.  Afterwards, the ``Reconciler`` opens or drops each
+    vnode, depending on who owns it then.
     """
 
     def __init__(
@@ -307,7 +310,8 @@ class Transfer:
         self.failed: dict[int, str] = {}
         """Why each vnode that was left out of the transfer could not be sent."""
         self.quiet_checks: dict[int, Callable[[], bool]] = {}
-        """For each vnode that has failed because its files were in use, whether that is over."""
+        """For each vnode whose files were being written to, a function that says if that is
+        over."""
         self._resources = resources
         self._session = session
         self.address = state.processes[target].address
@@ -322,7 +326,7 @@ class Transfer:
 
     @property
     def is_pointless(self) -> bool:
-        """Whether a lease has ended, or a vnode was suspended."""
+        """Whether the commit has become impossible, as after a lost lease or a suspension."""
         generations = self._generations.items()
         may_commit = partial(self._parties.may_commit, self._session.state)
         return not (self._session.is_active and all(may_commit(*each) for each in generations))
@@ -336,7 +340,7 @@ class Transfer:
         self._channel.abort()
 
     async def connect(self) -> None:
-        """Connect to the target, and make sure that it is the target."""
+        """Connect to the target, and authenticate it."""
         resources = self._resources
         # Do not close any gate if the copy state that opens it again could not be written.
         await resources.stored_state.sync()
@@ -353,7 +357,7 @@ class Transfer:
         )
 
     async def reconnect(self) -> None:
-        """Begin again after :meth:`close`.  Only a new offer makes the target drop what it has."""
+        """Connect again after :meth:`close`, for a new offer, which makes the target start over."""
         self._channel = Channel(self._resources.runtime)
         self.failed.clear()
         self.quiet_checks.clear()
@@ -382,7 +386,7 @@ class Transfer:
             resources.changes.notify()
 
     async def close_gates(self, seconds: float) -> bool:
-        """Wait for the vnodes to close or reopen.  Return False after ``seconds``."""
+        """Close each gate once it has drained.  Return False if ``seconds`` pass first."""
         gates = self._resources.gates
 
         def is_over() -> bool:
@@ -437,9 +441,9 @@ class Transfer:
                 self.quiet_checks[number] = is_quiet
 
     async def commit(self, numbers: Sequence[int], on_error: Callable[[str], None]) -> None:
-        """Make the target the owner.  Return once the commit can no longer change anything.
+        """Ask the cluster to make the target the owner, and return once the outcome is final.
 
-        An unanswered request could take effect at any later time.  It is therefore repeated until
+        An unanswered request could take effect at any later time.  It is therefore retried until
         the ring's state shows that it has taken effect, or that it never will.
         """
         resources = self._resources
@@ -472,12 +476,13 @@ class Transfer:
 # good, so a vnode that has waited in vain is then served for much longer than it was closed.
 
 QUIET_SECONDS = 0.25
-"""How long the files must be left alone before the dump starts again."""
+"""How long a vnode's files must be unchanged before another attempt to send them."""
 LONG_SECONDS = 8.0
-"""This leaves time for the last dump before waiting requests time out, after ten seconds."""
+"""How long a vnode may stay closed to wait for writes to its files to stop.  That leaves time to
+send it before the waiting requests time out, after ten seconds."""
 SHORT_SECONDS = 3.0
 LONG_INTERVAL_SECONDS = 60.0
-"""After a long wait has failed, a vnode gets only short ones for this time."""
+"""After a wait of LONG_SECONDS has failed, the vnode waits only SHORT_SECONDS for this long."""
 SERVED_FACTOR = 3
 
 
@@ -486,13 +491,13 @@ class Restarts:
         self._long_wait_at: dict[int, float] = {}
 
     def deadline(self, number: int, closed_at: float) -> float:
-        """Return the time until which the vnode's dump may start again."""
+        """Return until when a vnode, closed at ``closed_at``, may wait for writes to stop."""
         if closed_at < self._long_wait_at.get(number, -math.inf) + LONG_INTERVAL_SECONDS:
             return closed_at + SHORT_SECONDS
         return closed_at + LONG_SECONDS
 
     def fail(self, number: int, closed_at: float, now: float) -> float:
-        """Note that a wait has failed.  Return how long to serve the vnode before the next one."""
+        """Note that the writes have not stopped.  Return how long to serve before trying again."""
         if now >= closed_at + LONG_SECONDS:
             self._long_wait_at[number] = now
         return SERVED_FACTOR * (now - closed_at)

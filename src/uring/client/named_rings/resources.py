@@ -46,7 +46,7 @@ class Session:
     is_active: bool = field(default=True, init=False)
     _observers: list[Callable[[], None]] = field(factory=list, init=False)
     _received: dict[int, Parties] = field(factory=dict, init=False)
-    """The transfer that has brought each copy whose copy state is "received"."""
+    """The sender and receiver, with their leases, of each vnode received in this session."""
 
     def check(self) -> None:
         if not self.is_active:
@@ -119,9 +119,9 @@ class LocalVnodes:
         return session.situation(vnode, self.stored_state.copy_states[vnode])
 
     async def give_up(self, session: Session, copy_states: Mapping[int, CopyState]) -> None:
-        """Replace the copy states of claimed vnodes with ones that allow their data to be deleted.
+        """Store copy states that mark the data of claimed vnodes as disposable, before a ``drop``.
 
-        This precedes every call of the storage's ``drop``.
+        Every deletion passes through here.  Raises StepFailed if a copy must be kept.
         """
         for vnode in copy_states:
             if not rules.may_delete(self.situation(session, vnode)):
@@ -138,17 +138,17 @@ class VnodeHooks(Protocol):
     """The part of a router's ``RouterHooks`` that the worker's tasks use."""
 
     reports: Reports
-    """The router shares the worker's one report with its backup."""
+    """Publishes the worker's status report, to which the router and the backup both contribute."""
 
     def create_drain_policy(self, resources: Resources) -> DrainPolicy:
-        """Return the policy that ends the keys' blocks before their vnode moves."""
+        """Return a policy that drains a vnode by ending the router's keys, each of them a block."""
 
     def lose(self, vnode: int) -> None:
         """Interrupt the requests, because this worker has lost the vnode."""
 
 
 class Resources(LocalVnodes):
-    """Adds the worker's identity, and its connections to the cluster and to other workers."""
+    """``LocalVnodes``, plus the worker's identity and its connections to the cluster and peers."""
 
     def __init__(
         self,
@@ -178,11 +178,12 @@ class Resources(LocalVnodes):
             self.reports = hooks.reports
             self.gates.on_revoke = hooks.lose
         self.may_send = True
-        """False while the worker's files may be outdated, which their receiver could not tell."""
+        """False while this disk may be an outdated snapshot, which a receiver could not detect."""
         self.may_send_to: Callable[[int], bool] = lambda lease: True
-        """Whether the worker with this lease would back the data up, if this one does."""
+        """Whether the worker with this lease may get vnodes.  If this one has a backup, it must
+        too."""
 
     def problems(self, text: str, topic: Topic = "") -> ProblemGroup:
-        """Return a group for faults that neither a restart nor less traffic would fix."""
+        """Return a group for problems that show in ``uring doctor``, but fail no health check."""
         problem = Problem(self.context, self.subject, fails_health=False, topic=topic)
         return ProblemGroup(problem, text)

@@ -1,4 +1,4 @@
-"""The interface through which ``RingRouter`` takes part in its worker's life."""
+"""The callbacks through which a ring's worker drives the ``RingRouter`` that is built on it."""
 
 from typing import Protocol
 
@@ -10,13 +10,13 @@ from uring.client.workers.port import ConnectionHandler
 
 
 class RouterHooks(VnodeHooks, Protocol):
-    """Lets a router use the worker's port, and end its keys before their vnode moves."""
+    """Lets a router share the worker's port, and shut its keys down before their vnode moves."""
 
     async def handler_for(self, hello: Hello) -> ConnectionHandler:
-        """Answer a connection for forwarding; see :data:`Service`."""
+        """Return the handler for a connection on which another worker forwards requests."""
 
     def note_opened(self) -> None:
-        """Called once the worker has its directory and its port, and needs only the cluster."""
+        """Called once the worker has opened its directory and its port, before it joins."""
 
     def note_joined(
         self, resources: Resources, membership: Membership, admission: Admission

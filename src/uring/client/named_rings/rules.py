@@ -1,18 +1,18 @@
 """Decides what a worker does with a vnode, from the cluster's state and the worker's copy state.
 
-The owner of a new vnode drops any stale data, and begins to hold it.  Any other owner serves only a
-copy that it has held in the current generation, or a complete copy from the previous one, which a
+The owner of a new vnode drops any stale data, and starts empty.  Any other owner serves only a copy
+that it has held in the current generation, or a complete copy from the previous one, which a
 handoff or a recovery has chosen.  Without such a copy, it reports missing data.
 
 Every deletion asks :func:`may_delete`.  A served copy ("held" or "sent") is dropped or overwritten
-only if the cluster lists it as spare, and a "received" one only once no commit can arrive.
+only if the cluster lists it as spare, and a "received" one only once its sender cannot commit.
 
-A served copy that is not listed shows that the cluster has lost some history, so its worker
-disputes the vnode.  So does the owner of a new vnode whose copy has reached that generation.
+If the cluster does not list a served copy, it must have lost changes, so the worker disputes the
+vnode.  So does the owner of a supposedly new vnode whose copy has already reached that generation.
 
 A ring of format 1 lists nothing.  There, a "sent" copy from an earlier generation counts as spare,
-and every other served copy as kept.  A copy that was received there may be the last, even after
-the upgrade.
+and every other served copy as kept.  Its senders do not wait for a confirmation before they drop,
+so a copy that was received before the upgrade may be the only one.
 
 With ``hold=False``, a worker starts empty instead of reporting missing data, and drops every other
 copy.
@@ -32,9 +32,9 @@ from uring.core.recipes.rings.record import Vnode
 class Action(Enum):
     NOTHING = auto()
     WAIT = auto()
-    """Do nothing yet, because a lease that ends can change the decision."""
+    """Do nothing until a lease expires, or the sender of a received copy commits it."""
     BEGIN = auto()
-    """Start to hold a vnode that has no data."""
+    """Begin a vnode that has no data yet: mark it "held", and tell the cluster."""
     RETRACT = auto()
     """Remove the copy state of a new vnode that was taken away before the worker could serve it."""
     LOAD = auto()
@@ -48,7 +48,7 @@ class Action(Enum):
 
 
 class Situation(NamedTuple):
-    """Everything that the worker in ``slot`` knows about one vnode."""
+    """Everything that a worker knows about one vnode.  ``slot`` is its number in the ring."""
 
     vnode: Vnode
     slot: int
@@ -56,9 +56,9 @@ class Situation(NamedTuple):
     hold: bool
     lists_copies: bool
     is_waiting: bool = False
-    """Whether a worker may still serve under a previous cluster's lease."""
+    """Whether workers of a previous cluster may still be serving, under leases yet to expire."""
     may_be_committed: bool = False
-    """Whether both leases of the last incoming transfer are valid."""
+    """Whether this worker has received the vnode, and both it and the sender keep their leases."""
 
     @property
     def is_owner(self) -> bool:
@@ -74,7 +74,7 @@ class Situation(NamedTuple):
 
     @property
     def status(self) -> CopyStatus | None:
-        """The status of a copy that is not the owner's, or None if it is not listed."""
+        """How the cluster lists this worker's copy, such as "spare", or None if it does not."""
         if self.lists_copies:
             return self.vnode.status_of(self.slot, self.copy_state)
         # Until the ring is upgraded, a commit counts as the confirmation.
@@ -122,7 +122,7 @@ def decide(situation: Situation) -> Action:
 
 
 def _has_begun_in_vain(situation: Situation) -> bool:
-    """Return whether a load was ordered before the worker could commit a new vnode's begin."""
+    """Return whether the worker has marked a new vnode "held", but lost it before serving it."""
     vnode = situation.vnode
     copy_state = situation.copy_state
     is_passed = situation.is_related and copy_state.generation < vnode.generation
@@ -132,7 +132,7 @@ def _has_begun_in_vain(situation: Situation) -> bool:
 
 
 def _is_contradicted(situation: Situation) -> bool:
-    """Return whether the copy state shows that the vnode has a history that the cluster lacks."""
+    """Return whether the copy state proves that the cluster has lost changes to this vnode."""
     vnode = situation.vnode
     copy_state = situation.copy_state
     if not situation.lists_copies or situation.is_usable:
@@ -173,7 +173,7 @@ def awaits_commit(situation: Situation) -> bool:
 
 
 def may_hand_over(vnode: Vnode) -> bool:
-    """Return False until the last transfer is confirmed, and the target's copy is spare."""
+    """Return whether the vnode's last handoff is confirmed, and the target has no copy to keep."""
     return not any(
         each.status == "pending" or (each.slot == vnode.target and each.status != "spare")
         for each in vnode.copies
@@ -191,14 +191,14 @@ def must_drop_to_begin(situation: Situation) -> bool:
 
 
 def begun_state(situation: Situation) -> CopyState:
-    """Return the copy state under which the owner begins to hold a vnode."""
+    """Return the copy state that an owner stores when it begins a new vnode."""
     if situation.is_usable:
         return situation.copy_state
     return replace(held_state(situation), is_unserved=situation.lists_copies)
 
 
 def held_state(situation: Situation) -> CopyState:
-    """Return the state of a copy that its owner serves.  It names the transfer, if any."""
+    """Return the "held" state to store before serving.  It keeps the incoming transfer's ID."""
     copy_state = situation.copy_state
     generation = situation.vnode.generation
     if situation.is_usable and copy_state.kind != "sent" and copy_state.transfer:
@@ -210,7 +210,11 @@ def held_state(situation: Situation) -> CopyState:
 
 
 def _as_loader(situation: Situation) -> Action:
-    """A cluster that has gone back in time can revive an order, which would undo later writes."""
+    """Decide for the owner of a vnode that has an order.
+
+    A cluster that has gone back in time can revive a finished order, and carrying that out would
+    undo later writes.  So the worker disputes an order that does not fit its copy state.
+    """
     vnode = situation.vnode
     if vnode.is_only_in_backup:
         is_ahead = situation.is_related and situation.copy_state.generation > vnode.generation
@@ -237,20 +241,24 @@ def _has_loaded(situation: Situation) -> bool:
 
 
 def must_swap(situation: Situation) -> bool:
-    """Return False if an order needs only its commit."""
+    """Return whether the order still needs new files: it is neither cancelled nor carried out."""
     order = situation.vnode.order
     return order is not None and not order.is_cancelled and not _has_loaded(situation)
 
 
 def has_remains(situation: Situation) -> bool:
-    """Return whether the storage has only what a transfer, a load or a drop has left unfinished."""
+    """Return whether the vnode has only the remains of an unfinished transfer, load or drop."""
     copy_state = situation.copy_state
     is_from_backup = copy_state.kind == "received" and not copy_state.counterpart
     return (copy_state.kind in ("arriving", "dropping") or is_from_backup) and may_delete(situation)
 
 
 def loaded_state(situation: Situation) -> CopyState:
-    """Return the copy state with which the commit of an order lets the owner serve."""
+    """Return the copy state to store once an order's files are in place, before its commit.
+
+    The commit starts the next generation, and an owner may serve a copy from the previous one.  So
+    this state has the order's generation, and becomes servable exactly when the commit succeeds.
+    """
     generation = situation.vnode.generation
     if situation.vnode.is_only_in_backup:
         return CopyState("received", generation, is_kept_by_sender=True)
@@ -260,6 +268,9 @@ def loaded_state(situation: Situation) -> CopyState:
 
 
 def may_drain(before: Vnode, vnode: Vnode) -> bool:
-    """Return whether only a rollback of some files has come, so that open blocks may still end."""
+    """Return whether the vnode's only change is an order to roll back some of its files.
+
+    The other files stay, so open blocks may finish their writes instead of failing immediately.
+    """
     is_next = (vnode.owner, vnode.generation) == (before.owner, before.generation + ORDER_STEP)
     return is_next and vnode.order is not None and bool(vnode.order.files)

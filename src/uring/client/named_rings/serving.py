@@ -19,7 +19,7 @@ from uring.core.recipes.rings.advice import load_command, ring_command
 from uring.errors import Unavailable, UringError
 
 CONFIRMED_SECONDS = 0.5
-"""How long one read of the ring confirms that vnodes are unavailable, for all requests."""
+"""A request rereads the ring before it fails as unavailable, unless one did so this recently."""
 
 _latest: ContextVar[Block | None] = ContextVar("uring_serving", default=None)
 """The block that the current code has entered last.  It is never reset, because frameworks enter
@@ -27,7 +27,7 @@ and exit a block in different contexts."""
 
 
 class Admission:
-    """Lets a block wait for its vnode, or tells it where to go instead."""
+    """Makes a block wait until its vnode's gate opens, or raises why it cannot be served here."""
 
     def __init__(self, resources: Resources, membership: Membership) -> None:
         self.gates = resources.gates
@@ -115,9 +115,10 @@ class Admission:
         )
 
     def _may_be_outdated(self, vnode: int, refusal: UringError) -> bool:
-        """Return whether the refusal needs a new read of the ring.
+        """Return whether to read the ring again before raising ``refusal``.
 
-        An outdated owner passes the request on, unless it has just sent the vnode to this worker.
+        A redirect to an outdated owner is harmless, because that redirects again.  But if it has
+        just sent the vnode here, it would redirect back.
         """
         if isinstance(refusal, NotOwner):
             return self._resources.stored_state.copy_states[vnode].kind == "received"
@@ -135,7 +136,7 @@ class Admission:
 
 
 class Block:
-    """One use of ``serving``.  Subclasses wait in the way that their kind of code does."""
+    """One ``serving`` block.  Subclasses implement ``with`` and ``async with``."""
 
     __slots__ = ("_admission", "_gates", "_outer", "_ownership", "_timeout", "_vnode")
 

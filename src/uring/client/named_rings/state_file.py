@@ -1,4 +1,4 @@
-"""The one file in a worker's directory, and its lock.  All functions block.
+"""Locks a worker's directory, and reads and writes its file ``ring.json``.  All functions block.
 
 A worker must be able to change its copy states on a full disk, or it could neither hand data over
 nor drop it.  So a write allocates nothing: it overwrites a spare file, which then swaps names with
@@ -117,7 +117,10 @@ class StateFile:
 
 
 def _close_in_child() -> None:
-    """Keep a child from holding the lock after its parent has exited.  Unlocking would end both."""
+    """After a fork, close the child's descriptors, so that it cannot keep the directory locked.
+
+    It must not unlock them, because that would release the parent's lock as well.
+    """
     for each in list(_locked):
         with suppress(OSError):  # the program may have closed all of its descriptors
             each._forget()

@@ -31,18 +31,22 @@ from uring.utils.runtime.thread_pool import ReusedThreads
 class Load(NamedTuple):
     vnode: int
     token: int
-    """Tells this order from an equal one, which may have found an earlier state."""
+    """The vnode's token.  It tells this order from an identical earlier one, whose download may be
+    outdated."""
     order: Order
 
 
 class BackupSource(Protocol):
-    """All methods but :meth:`interrupt` block, and can raise BackupError or OSError."""
+    """Loads vnodes from the file backup, for a worker that carries out orders.
+
+    All methods but :meth:`interrupt` block, and can raise BackupError or OSError.
+    """
 
     def is_of_earlier_ring(self, lineages: frozenset[int]) -> bool:
         """Return whether the backup belongs to another ring of the same name."""
 
     def download(self, load: Load, upcoming: Sequence[Load], lineages: frozenset[int]) -> None:
-        """Store the verified files durably, but hidden.  A restart discards them.
+        """Download and verify a vnode's files, without installing them.  A restart discards them.
 
         ``upcoming`` has the loads that will probably follow.
         """
@@ -50,14 +54,14 @@ class BackupSource(Protocol):
     def discard_download(self, vnode: int) -> None: ...
 
     def begin_swap(self, vnode: int, order: Order) -> None:
-        """Commit to the download.  If this raises an error, the vnode's files are unchanged."""
+        """Record durably that the download will be installed.  An error leaves the files as is."""
 
     def finish_swap(self, vnode: int) -> None:
         """Durably set the vnode's files aside, and put the downloaded ones in their place.
 
-        After LoadRefused, the vnode's files are unchanged.  After any other error, repeat the call.
-        After a crash, a swap has either not begun, or ends before the worker joins, or is in the
-        link's ``unfinished_swaps``.
+        After LoadRefused, the vnode's files are unchanged.  After any other error, call this again.
+        If a crash interrupts a swap, the storage finishes it before the worker joins again, or else
+        lists it in :attr:`StorageLink.unfinished_swaps`.
         """
 
     def has_files(self) -> bool:
@@ -69,10 +73,10 @@ class BackupSource(Protocol):
     def delete_replaced(self, name: str) -> None: ...
 
     def interrupt(self) -> None:
-        """Make a call that waits for the backup fail, and release the child process."""
+        """Make a call that is waiting for the backup fail, and stop the process that reads it."""
 
     def close(self) -> None:
-        """Release everything until the next call.  No other call may be using the backup."""
+        """Free all resources, until the next call needs them.  No other call may be running."""
 
 
 # -- how a FolderStorage finds the worker that calls it --------------------------------------------
@@ -85,7 +89,7 @@ _links: WeakValueDictionary[int, StorageLink] = WeakValueDictionary()
 
 
 class HeldRoot(Protocol):
-    """See ``ring_files/folders/root.py``."""
+    """A storage's root folder, kept open to notice if its path comes to lead to another one."""
 
     def is_replaced(self) -> bool: ...
 
@@ -99,23 +103,25 @@ class StorageLink:
 
     def __init__(self, busy: Mapping[int, str], is_direct: bool) -> None:
         self.busy = busy
-        """The name of the running method, for each vnode that has one."""
+        """For each vnode with a storage call in progress, the name of that method."""
         self.is_direct = is_direct
-        """Whether the worker can bind its storage, which a wrapper prevents."""
+        """Whether the worker was given the ``FolderStorage`` itself, and not a wrapper around
+        it."""
         self.last_steps: dict[int, dict[object, Callable[[], None]]] = {}
-        """Blocking functions that must succeed before a loaded vnode counts as received."""
+        """By vnode, blocking functions that must succeed after its last piece has been loaded."""
         self.check: Callable[[], None] = lambda: None
         """A blocking function that raises OSError while the storage is unusable."""
         self.check_size: Callable[[int], None] = lambda size: None
         """A blocking function that raises Conflict if the data is from a ring of another size."""
         self.record_join: Callable[[int, str], bool] = lambda size, instance: False
-        """A blocking function that tries to store the ring's size and the directory's ID."""
+        """A blocking function that stores the ring's size and the directory's ID in the root, and
+        returns whether it could."""
         self.before_creating: Callable[[int], None] = lambda vnode: None
         """Called in any thread before the storage creates a vnode's folder."""
         self.root: str | None = None
         """The folder that has the storage's data, if that is known."""
         self.hold_root: Callable[[], HeldRoot | None] = lambda: None
-        """A blocking function that opens that folder, to notice if it is replaced."""
+        """A blocking function that opens the root, so that the worker notices if it is replaced."""
         self.open_root: HeldRoot | None = None
         self.source: BackupSource | None = None
         self.unfinished_swaps: list[int] = []
@@ -148,7 +154,7 @@ def links_loading(vnode: int) -> list[StorageLink]:
 
 type Emit = Callable[[bytes], Awaitable[None]]
 HANGING_SECONDS = 6.0
-"""How long a call may outlast its task before it is reported."""
+"""How long a storage call may go on after its caller has given up, before it is reported."""
 
 
 class VnodeStorage(Protocol):
@@ -193,7 +199,7 @@ class BlockingStorage(Protocol):
 
 
 class Binding(NamedTuple):
-    """The description of a worker that ``FolderStorage`` checks before the join."""
+    """Describes a worker to its ``FolderStorage``, which checks that they belong together."""
 
     ring: str
     worker: str
@@ -206,7 +212,7 @@ class Binding(NamedTuple):
 
 
 class Storage:
-    """Runs each call as a task, whose error is a StepFailed.
+    """Wraps the application's storage.  Each call runs as a task, which fails with StepFailed.
 
     A call is never cancelled, because it might continue in a thread of its own.  Whoever waits for
     it can give up, but the vnode stays in :attr:`busy` until the call has returned.
@@ -216,7 +222,7 @@ class Storage:
         self, runtime: Runtime, storage: VnodeStorage, on_return: Callable[[int], None]
     ) -> None:
         self.busy: dict[int, str] = {}
-        """The name of the running method, for each vnode that has one."""
+        """For each vnode with a storage call in progress, the name of that method."""
         self.link = StorageLink(self.busy, is_direct=binder_of(storage) is not None)
         self.before_call: Callable[[int], None] = lambda vnode: None
         self._runtime = runtime
@@ -260,7 +266,7 @@ class Storage:
         return partial(storage.has_data, vnode)
 
     async def bind(self, binding: Binding) -> None:
-        """Let one of uring's own storages refuse the worker."""
+        """Introduce the worker to a ``FolderStorage``, which raises if it belongs to another."""
         if (bind := binder_of(self._storage)) is not None:
             await self.in_thread(partial(bind, binding))
 
@@ -287,7 +293,7 @@ class Storage:
     def occupy[T](
         self, name: str, vnode: int, work: Callable[[], Awaitable[T]], on_end: Callable[[], None]
     ) -> Task[T]:
-        """Keep the vnode busy while ``work`` runs."""
+        """Run ``work`` as a task, and list the vnode in :attr:`busy` as ``name`` until it ends."""
 
         def ended() -> None:
             del self.busy[vnode]
@@ -346,7 +352,7 @@ def binder_of(storage: object) -> Callable[[Binding], None] | None:
 
 
 def quiet_check_of(error: BaseException | None) -> Callable[[], bool] | None:
-    """Return :attr:`FilesInUse.is_quiet` if that is the cause, even behind a wrapper's error."""
+    """Return ``is_quiet`` of the :class:`FilesInUse` in an error's chain of causes, if any."""
     seen = set()
     while error is not None and id(error) not in seen:
         if isinstance(error, FilesInUse):
@@ -357,7 +363,7 @@ def quiet_check_of(error: BaseException | None) -> Callable[[], bool] | None:
 
 
 def _check_finished(name: str, result: object) -> None:
-    """Raise StepFailed if a method has returned work that nobody runs, as through a decorator."""
+    """Raise StepFailed if a storage method has returned a generator or an awaitable."""
     is_lazy = inspect.isgenerator(result) or inspect.isasyncgen(result)
     if is_lazy or inspect.isawaitable(result) or isinstance(result, Future):
         getattr(result, "close", lambda: None)()
@@ -380,7 +386,7 @@ def _checked(piece: object) -> bytes:
 
 
 class HangingCalls:
-    """Reports calls that outlast their task.  They prevent the retry that would reveal them."""
+    """Reports storage calls that never return.  They block all retries, so no error shows them."""
 
     def __init__(self, problems: ProblemGroup) -> None:
         self._problems = problems
@@ -410,7 +416,7 @@ _DENIED = (errno.EACCES, errno.EPERM, errno.EROFS)
 
 
 def is_denied(folder: str) -> bool:
-    """Return whether this process may not read or write the folder.  A missing one is False."""
+    """Return whether this process lacks access to the folder.  False if it does not exist."""
     try:
         os.stat(folder)
     except OSError as error:

@@ -32,7 +32,10 @@ def check_storage(runtime: Runtime, storage: object) -> None:
 
 
 def _hides_backup(storage: object) -> bool:
-    """Return whether ``storage`` visibly wraps one with a backup.  ``Root`` notices the others."""
+    """Return whether ``storage`` wraps a ``FolderStorage`` whose backup the worker would not start.
+
+    This looks only at the wrapper's attributes.  ``Root`` in ``ring_files`` detects other wrappers.
+    """
     if backup_hook_of(storage) is not None:
         return False
     parts = [getattr(storage, "dump", None), *getattr(storage, "__dict__", {}).values()]

@@ -29,7 +29,7 @@ class StorageWatch:
         self._link = resources.storage.link
         self._folders = [each for each in (self._link.root, resources.options.directory) if each]
         self._unchecked: list[int] = []
-        """The vnodes whose folders are next in turn."""
+        """The vnodes whose folders' permissions are still to be checked, a few each time."""
 
     @property
     def is_needed(self) -> bool:
@@ -78,7 +78,7 @@ class StorageWatch:
         return f"{FAILING_STEP}: {permission_advice(denied)}" if denied else ""
 
     def _check_vnodes(self) -> str:
-        """Return the root if a vnode's folder is denied.  Subfolders are the tenants' business."""
+        """Return the root's path if the folder of a served vnode is inaccessible, or else ""."""
         if (root := self._link.root) is None:
             return ""
         vnodes = self._unchecked or list(self._resources.gates.served())
@@ -119,7 +119,7 @@ REVIEW_SECONDS = 1.0
 
 
 def report_missing_backup(resources: Resources, membership: Membership) -> Task[None] | None:
-    """Return the task that publishes the report, unless the worker's router does that."""
+    """Report that the worker has no backup.  Without a router, return a task to publish it."""
     resources.reports.note_missing_backup()
     if resources.hooks is not None:
         return None

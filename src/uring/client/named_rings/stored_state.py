@@ -27,19 +27,19 @@ _POLL_SECONDS = 0.1
 _COPY_STATE_BYTES = 93
 """The most that a vnode's copy state adds to the file."""
 _GROWTH_BYTES = 16 << 10
-"""The room that is reserved for further members and attempts to join."""
+"""The space reserved in the file for more workers and join IDs, in case the disk fills up."""
 _INSTANCE_BYTES = 12
 _FORMAT_WITH_FOUND = 3
 
 
 class JoinIds(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The IDs by which a ring tells a worker's directory from an outdated copy of it."""
+    """The random IDs of a directory's joins, by which a ring recognizes an outdated copy of it."""
 
     count: int = 0
-    """The count of the last answered join, or 0 if the ring has never recorded one."""
+    """How many joins the ring had recorded for this directory at its last answered one, or 0."""
     answered: str = ""
     attempts: tuple[tuple[str, int], ...] = ()
-    """The ID and the lease of each attempt since.  The cluster may have recorded any of them."""
+    """The ID and the lease of each later, unanswered join.  The cluster may have recorded any."""
 
     @property
     def current(self) -> JoinAttempt:
@@ -83,9 +83,9 @@ class StoredState:
         """The copy state of each vnode.  The list is empty until the worker has joined once."""
         self.joins = JoinIds()
         self.is_paired = False
-        """Whether the storage has recorded :attr:`instance`."""
+        """Whether the storage's root has recorded :attr:`instance`, this directory's random ID."""
         self.endpoints: tuple[str, ...] = ()
-        """Those of the last join.  Releases up to 0.19.1 record none, and erase these."""
+        """The cluster's endpoints at the last join, or empty if they are unknown."""
         self._runtime = runtime
         self._path = path
         self._ring = ring
@@ -178,7 +178,7 @@ class StoredState:
         self.endpoints = content.endpoints
 
     def remember(self, state: RingState) -> None:
-        """Note a state of the ring.  A newer revision alone is saved only with the next change."""
+        """Update the directory's summary of the ring.  A new revision alone causes no write."""
         previous = self.memory
         self.memory = Memory.of(state)
         self.copy_states = self.copy_states or [CopyState()] * self.memory.size

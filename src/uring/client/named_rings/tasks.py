@@ -34,11 +34,11 @@ class Changes(Condition):
         super().notify()
 
     def wake(self) -> None:
-        """Wake the waiters, without asking for another review."""
+        """Wake the waiting tasks, but unlike :meth:`notify`, do not cause another review."""
         super().notify()
 
     def touch(self, vnodes: Iterable[int]) -> None:
-        """Make the reconciler look at these vnodes again."""
+        """Make the next review decide again what to do with these vnodes."""
         self._touched.update(vnodes)
         self.notify()
 
@@ -57,7 +57,7 @@ class Changes(Condition):
 BACKOFF_SECONDS = 0.1
 BACKOFF_SECONDS_MAX = 5.0
 FAILURES_REPORTED = 2
-"""The number of consecutive failures that make a problem.  One is normal when a process dies."""
+"""After this many failures in a row, a problem is reported.  One is normal when a process dies."""
 _PATIENCE_FACTOR_MAX = 64
 
 
@@ -110,7 +110,7 @@ class Retries:
     def _note_failure(
         self, work: Hashable, text: str, is_certain: bool = False, pause: float = 0.0
     ) -> bool:
-        """Return whether it was reported as a problem."""
+        """Count a failure, and schedule the retry.  Return whether it was reported as a problem."""
         failures = self._failures.setdefault(work, _Failures())
         delay = pause + backoff_delay(failures.count, BACKOFF_SECONDS, BACKOFF_SECONDS_MAX)
         failures.count += 1
@@ -136,7 +136,7 @@ class Retries:
 
 
 class VnodeTasks:
-    """Runs the tasks for vnodes, and contains the vnodes that those have claimed."""
+    """Runs background tasks, and tracks their claims: ``vnode in tasks`` if one has claimed it."""
 
     def __init__(self, runtime: Runtime, changes: Changes) -> None:
         self._runtime = runtime
@@ -198,7 +198,7 @@ class VnodeTasks:
 
 
 class WorkerTasks:
-    """Runs the tasks that concern the whole worker, each one at a time and with backoff."""
+    """Runs the tasks that claim no vnode.  Each runs once at a time, and backs off after errors."""
 
     def __init__(self, vnode_tasks: VnodeTasks, retries: Retries) -> None:
         self._vnode_tasks = vnode_tasks

@@ -49,9 +49,10 @@ if TYPE_CHECKING:
 BLOCKS_SECONDS = 1.0
 """How long an exiting worker lets its open blocks finish, and then its storage's calls."""
 LAST_ROUND_SECONDS = 3.0
-"""How much of the time for revoking its lease an exiting worker may spend on its backup."""
+"""How long an exiting worker may spend on a last backup.  It comes out of the time for revoking the
+lease."""
 BUCKET_SECONDS = 5.0
-"""The extra time for a bucket, which has a longer interval's changes to catch up with."""
+"""Extra time for a last backup to a bucket.  Its interval is longer, so more changes are due."""
 
 
 def vnode_of(key: str | None, vnode: int | None, size: int) -> int:
@@ -361,7 +362,7 @@ class RingWorker:
             resources.runtime.spawn(self._shut_down())
 
     def _halt(self, reason: str) -> None:
-        """Stop serving for good.  The worker does not exit, so that it can go on reporting why."""
+        """Stop serving for good, but keep the worker alive, so that it goes on reporting why."""
         admission = self._admission
         if admission and self._running and self._membership and not admission.is_closed:
             self._error = JoinRefused(reason)

@@ -1,8 +1,8 @@
 """Limits a worker to ``max_keys`` keys, and evicts one when a new key needs its place.
 
-Strangers can name keys, and never finish their requests.  Such a key is *stalled*: the application
-has not accepted it, and all of its calls are waiting for their clients.  Only stalled and idle keys
-are evicted.
+An attacker can fill a worker by starting requests for new keys, and never finishing them.  Such a
+key is *stalled*: the application has not accepted it, and all of its calls are waiting for their
+clients.  Only stalled and idle keys are evicted.
 """
 
 import math
@@ -15,19 +15,25 @@ from uring.client.routers.stages import Stage
 
 STALLED_SECONDS = 2.0
 WAIT_SHARE = 0.9
-"""A key waits for this share of its request's time, so that the request learns why it fails."""
+"""The share of a request's remaining time for which its key may wait for an eviction.  The rest
+lets the request fail as "full", instead of timing out."""
 SCAN_PAUSE_SECONDS = 20e-6
-"""The pause after a scan, for each key.  It limits scans to a few percent of the CPU in a flood."""
+"""The pause between two scans for keys to evict, multiplied by the number of keys.  It limits scans
+to a few percent of the CPU during a flood of requests."""
 
 
 class Capacity:
-    """:param min_idle: How long an accepted key must have been idle before it can be evicted."""
+    """Tracks which keys have one of the worker's ``max_keys`` places.
+
+    :param min_idle: How long an accepted key must have been idle before it can be evicted.
+    """
 
     def __init__(self, shared: Shared, min_idle: float) -> None:
         self.keys: dict[LiveKey, None] = {}
-        """The keys that have a place, oldest first."""
+        """The keys that count towards ``max_keys``, oldest first."""
         self.has_leaving_keys = False
-        """Whether a place was about to become free at the last scan or eviction."""
+        """Whether a key was ending at the last scan or eviction, so that there will soon be
+        room."""
         self._shared = shared
         self._runtime = shared.runtime
         self._min_idle = min_idle
@@ -38,13 +44,13 @@ class Capacity:
         self._has_warned = False
 
     def take(self, live: LiveKey) -> bool:
-        """Give a key a place if one is free, and return whether it has one."""
+        """Count the key towards ``max_keys`` if there is room, and return whether it is counted."""
         if not self._is_full:
             self.keys[live] = None
         return live in self.keys
 
     def remove(self, live: LiveKey) -> None:
-        """Free the key's place, if it has one.  A waiting key gets it before a flood can."""
+        """Stop counting a key.  Its place goes to the longest waiting key, ahead of new ones."""
         self.keys.pop(live, None)
         first = next(iter(self._waiting), None)
         if first is not None and self.take(first):
@@ -55,7 +61,7 @@ class Capacity:
         return await self._find_candidate() is not None or not self._is_full
 
     async def make_room(self, live: LiveKey, deadline: float) -> bool:
-        """Evict a key for ``live``, and return whether that has got a place in time."""
+        """Evict a key to make room for ``live``.  Return whether that worked in time."""
         candidate = await self._find_candidate()
         if self.take(live):
             return True
@@ -90,7 +96,7 @@ class Capacity:
     # -- choosing a key ----------------------------------------------------------------------------
 
     async def _find_candidate(self) -> LiveKey | None:
-        """Return the next key to evict.  All callers during a pause share the scan after it."""
+        """Return the next key to evict.  Scans are rate-limited, and waiting callers share one."""
         scan_at = self._scan_at
         pause = scan_at - self._runtime.seconds()
         if pause > 0:
@@ -125,7 +131,7 @@ class Capacity:
         return waiting_since + STALLED_SECONDS <= now
 
     def _rank(self, live: LiveKey) -> tuple[float, ...]:
-        """Idle keys go first, unless that strands their state."""
+        """Order keys for eviction: idle before stalled, unless nothing saves idle keys' state."""
         if self._shared.options.keeps_idle_keys:
             return live.is_idle, live.is_wanted, live.idle_since
         return not live.is_idle, live.idle_since

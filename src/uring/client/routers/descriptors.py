@@ -11,7 +11,8 @@ from typing import NamedTuple
 PLENTY = 10_000
 """More descriptors than a process is expected to open in one second."""
 FILES_PER_REUSE = 100
-"""With fewer free, a listing serves one further call for this many files, both open and free."""
+"""Near the limit, a count is reused once for every this many descriptors that are open, or that are
+free if those are fewer."""
 _UNLIMITED = 1 << 20
 
 
@@ -29,7 +30,7 @@ def is_exhaustion(error: BaseException) -> bool:
 
 
 class DescriptorCounter:
-    """A listing takes longer with each open file, so it is reused while that is safe."""
+    """Counts open descriptors.  Listing is slow, so a count is reused while enough are free."""
 
     def __init__(self) -> None:
         self._used = 0

@@ -1,11 +1,11 @@
-"""The rule that decides a drain.  It does no I/O, and is given the time.
+"""Decides when a draining server closes its listening sockets, and when it stops.  No I/O.
 
-A draining worker serves its own keys or sessions, but leaves new ones to its *successors*.  It is
-also an entry, and its stop would cut the sockets and streams that it relays for other workers.  So
-it waits for those, too.  To get no new ones, its server closes its listeners once a successor
-accepts the connections instead, or once it has nothing else to wait for.
+A draining worker serves its own keys or sessions, but leaves new ones to its successors.  It is
+also an entry, and its stop would cut the sockets and streams that it relays to other workers.  So
+it waits for those, too.  To get no new ones, its server stops listening once a successor accepts
+the connections instead, or once it has nothing else to wait for.
 
-A server has one worker for each of its routers.  It stops when none of them needs it any longer.
+A server with several routers has one worker for each.  It stops when all of them have drained.
 """
 
 import math
@@ -15,11 +15,14 @@ from enum import Enum, auto
 from attrs import define, frozen
 
 ANNOUNCING_SECONDS = 1.0
-"""How long workers that were signalled together may still look like each other's successors."""
+"""How long a worker waits after announcing its drain before it leaves its listening sockets to a
+successor.  Workers that were signalled together look like each other's successors until then."""
 UNATTENDED_SECONDS = 2.0
-"""How long nobody may seem to accept connections.  A successor that joins again looks like that."""
+"""A drain ends early if no other worker has accepted on the server's sockets for this long.  A
+successor that is only rejoining causes a shorter gap."""
 SETTLE_SECONDS = 1.0
-"""How long accepted connections have to send their requests.  A stopping uvicorn resets them."""
+"""How long a server that has stopped listening waits for the last connections to send their
+requests.  A stopping uvicorn would reset them."""
 
 
 @frozen(kw_only=True)
@@ -31,7 +34,7 @@ class DrainStatus:
     successor_timeout: float
     is_stopping: bool
     is_idle: bool
-    """Whether no key or session has been in use for ``idle``."""
+    """Whether no key or session has been in use for as long as the option ``idle`` says."""
     is_announced: bool
     """Whether the cluster lists the worker as draining."""
     has_successor: bool
@@ -43,7 +46,7 @@ class DrainStatus:
 class Action(Enum):
     WAIT = auto()
     CLOSE_LISTENERS = auto()
-    """The caller does so, and then calls :meth:`Drain.note_closed`."""
+    """Close the server's listening sockets, and then call :meth:`Drain.note_closed`."""
     STOP = auto()
 
 
@@ -58,9 +61,10 @@ class _History:
 class Drain:
     """The drain of one server.
 
-    :param accept_until: When a load balancer has had the time to notice the drain, or None if the
-        server cannot close its listeners.
-    :param on_early_end: Called with a worker's subject, and why its drain ends unexpectedly.
+    :param accept_until: Until when an idle server keeps listening, so that a load balancer can
+        notice the drain.  None if the server cannot close its listening sockets.
+
+    :param on_early_end: Called with a worker's name in the log, and why its drain is cut short.
     """
 
     def __init__(
@@ -75,7 +79,8 @@ class Drain:
         self._histories: dict[int, _History] = {}
         self._closed_at = -math.inf if accept_until is None else math.inf
         self._is_replaced = False
-        """Whether the server has left its sockets to a successor."""
+        """Whether the server has stopped listening because a successor accepts on the same
+        sockets."""
 
     def review(self, workers: Sequence[DrainStatus], is_relaying: bool, now: float) -> Action:
         """Return the server's next step.  Call this regularly, with the same order of workers."""

@@ -9,7 +9,7 @@ a thread, which a cancellation would hide but not stop.  So a use is ended in up
 3. It is *abandoned*: the key's lifespan exits without it.  A move never goes this far, and a
    ``RingRouter`` keeps the key's vnode until the use has returned.
 
-A stop and a move first wait for the uses that would suffer, and serve meanwhile; see :func:`phase`.
+A stop and a move first let requests and tasks finish, and may serve meanwhile; see :func:`phase`.
 A loss interrupts everything immediately.
 
 ``stopping.py`` applies these rules to a stop, ``moves.py`` to a move, ``live_key.py`` to a
@@ -27,23 +27,25 @@ from uring.client.routers.uses import Use, UseKind
 from uring.utils.backoff import backoff_delay
 
 POLL_SECONDS = 0.1
-"""How often the rules are applied while a key ends, because uses change without notice."""
+"""How often the uses of an ending key are checked.  They change their kind without notification."""
 GRACE_SECONDS = 2.0
 LASTING_SECONDS = 1.0
-"""Once a call has run this long, new requests are served instead of waiting for its end."""
+"""A call that has run this long counts as slow, so new requests no longer wait for it to finish."""
 LAST_SECONDS = 5.0
-"""A stopping worker admits nothing in the last seconds, so that short requests can finish."""
+"""For this long before its deadline, a stopping worker admits nothing, so that requests finish."""
 CANCELLED_SECONDS = 1.0
 """How long a cancelled call has to return."""
 LOST_SECONDS = 5.0
-"""How long the lifespan of a lost key waits for its uses."""
+"""After a lost lease or an eviction, how long a lifespan waits for the key's uses before it
+exits."""
 BACKOFF_SECONDS = 5.0
 BACKOFF_FACTOR = 5
 BACKOFF_SECONDS_MAX = 600.0
 
 SOCKETS: frozenset[UseKind] = frozenset({"socket"})
 LISTENERS: frozenset[UseKind] = SOCKETS | {"events"}
-"""These never end by themselves, and their clients reconnect, so waiting for them is pointless."""
+"""The uses that a stop or a move need not wait for: they never finish, and their clients
+reconnect."""
 _CANCELLABLE: frozenset[UseKind] = LISTENERS | {"read", "download"}
 _STREAMS: frozenset[UseKind] = frozenset({"upload", "download", "events"})
 
@@ -56,12 +58,16 @@ def grace(options: KeyOptions) -> float:
 
 
 class Phase(Enum):
+    """How keys that are about to end treat new requests, while they wait for their uses."""
+
     SERVING = auto()
-    """Some use will take a while, so new requests are served."""
+    """A task or a slow call delays the key's end anyway, so new requests are still served."""
     PAUSED = auto()
-    """All calls are young, so new requests wait.  One that turns out to be long ends the pause."""
+    """All calls have just begun, so new requests wait for the key to end.  If a call turns out to
+    be slow, the key serves again."""
     CLOSED = auto()
-    """Only listeners are left, and they are interrupted."""
+    """Nothing is left that is worth waiting for.  New requests wait, and listeners are
+    interrupted."""
 
 
 def _lasting_since(now: float, options: KeyOptions) -> float:
@@ -71,7 +77,7 @@ def _lasting_since(now: float, options: KeyOptions) -> float:
 def phase(
     uses: Iterable[Use], listeners: frozenset[UseKind], now: float, options: KeyOptions
 ) -> Phase:
-    """Return what keys that are about to end do, as long as they have time to wait."""
+    """Return the phase for keys with these uses, provided that their deadline has not come."""
     lasting_since = _lasting_since(now, options)
     overdue_since = now - grace(options) - CANCELLED_SECONDS
     found = Phase.CLOSED
@@ -89,7 +95,11 @@ def phase(
 def serves_after_release(
     uses: Iterable[Use], released_at: float, now: float, options: KeyOptions
 ) -> bool:
-    """Return whether a released key will take so long to end that requests should not wait."""
+    """Return whether a key still admits requests after the application has released it.
+
+    They normally wait for the next ownership, but not if a listener, a task or a slow call delays
+    it.
+    """
     lasting_since = _lasting_since(now, options)
     return any(
         use.kind in LISTENERS or use.kind == "task" or max(use.began, released_at) <= lasting_since
@@ -102,11 +112,12 @@ def serves_after_release(
 
 @frozen
 class Stop:
-    """The schedule of a stop, which always reaches the lifespans' exits."""
+    """The deadlines of a stop.  However its uses behave, each lifespan gets a chance to exit."""
 
     options: KeyOptions
     interrupt_at: float = math.inf
-    """When ``shutdown_timeout`` has passed.  It is infinite until the worker stops."""
+    """When ``shutdown_timeout`` runs out, and all uses are interrupted.  Infinite before the
+    stop."""
 
     @property
     def has_begun(self) -> bool:
@@ -127,14 +138,15 @@ class Stop:
         return self.cancel_at + CANCELLED_SECONDS
 
     def give_up_at(self, abandoned_at: float) -> float:
-        """Return when the worker leaves a hanging exit behind, and lets its lease expire.
+        """Return when the worker stops waiting for lifespans to exit, and lets its lease expire.
 
-        A blocked event loop can delay the abandonment, which must not cost the exits their time.
+        They get ``timeout`` from when the uses were really abandoned, which a blocked loop can
+        delay.
         """
         return max(self.abandon_at, abandoned_at) + self.options.timeout
 
     def deadline_of(self, began: float) -> float:
-        """Return when the worker interrupts a call that it relays.  Late ones get the full time."""
+        """Return when to interrupt a client's call.  Each gets at least ``shutdown_timeout``."""
         return max(self.interrupt_at, began + self.options.shutdown_timeout)
 
 
@@ -142,7 +154,7 @@ class Stop:
 
 
 def must_cancel(call: Use, now: float, stop: Stop) -> bool:
-    """Return whether an interrupted call is cancelled now."""
+    """Return whether it is time to cancel a call that was interrupted, but is still running."""
     if now >= stop.cancel_at:
         return True
     options = stop.options
@@ -164,36 +176,39 @@ def _is_about_to_end(use: Use, now: float, options: KeyOptions) -> bool:
 
 
 class Outcome(Enum):
+    """How an attempt to end a vnode's keys for a move has turned out."""
+
     MOVED = auto()
     """The keys have ended.  The vnode's transfer can still fail."""
     WITHDRAWN = auto()
-    """A call has turned out to be long, so the move waits for it after all."""
+    """A call has turned out to be slow, so the keys serve again, and the move waits for it."""
     FAILED = auto()
     """A use or a lifespan has not ended in time, or a lifespan's exit has raised."""
     CUT_SHORT = auto()
-    """The transfer has not waited, because it has failed, or has other vnodes to send."""
+    """The vnode's transfer has stopped waiting, because it has failed, or has others to send."""
 
 
 @define
 class Move:
-    """Decides when a vnode makes its next attempt to end its keys.
+    """Decides when a vnode that is due to move makes its next attempt to end its keys.
 
-    An attempt closes sockets, and makes requests wait.  So if the vnode then stays, the next one
-    comes much later than an ordinary retry would.
+    An attempt closes sockets, and makes requests wait.  So if the vnode fails to move after one,
+    the next comes much later than an ordinary retry would.
     """
 
     options: KeyOptions
     has_failed: bool = False
     is_slow: bool = False
-    """Whether an attempt has ended before the keys did."""
+    """Whether an attempt was given up before the keys had ended.  The vnode then moves alone."""
     _wait_until: float = math.inf
     _retries: int = 0
     _retry_at: float = -math.inf
     _stragglers: frozenset[Use] = frozenset()
-    """The uses that have outlasted the last attempt, and that another one would not end either."""
+    """The uses that outlasted the last attempt.  No new one starts while they would defeat it
+    too."""
 
     def is_postponed(self, uses: Collection[Use], now: float) -> bool:
-        """Return whether a vnode that has keys makes no attempt now."""
+        """Return whether it is too early for another attempt, given the keys' uses."""
         if any(use in self._stragglers and _is_straggler(use) for use in uses):
             return True
         if now < self._retry_at and (self.has_failed or has_listeners(uses)):
@@ -201,7 +216,7 @@ class Move:
         return self.phase(uses, now) is Phase.SERVING
 
     def phase(self, uses: Iterable[Use], now: float) -> Phase:
-        """Return the vnode's phase.  Its wait begins when it is first found serving."""
+        """Return the keys' phase.  After serving for ``shutdown_timeout``, it is always CLOSED."""
         current = phase(uses, LISTENERS, now, self.options)
         if current is Phase.SERVING:
             self._wait_until = min(self._wait_until, now + self.options.shutdown_timeout)
@@ -245,11 +260,11 @@ class MoveAttempt:
 
     @staticmethod
     def seconds_max(options: KeyOptions) -> float:
-        """Return how long a pause, a stream's grace, its cleanup and the exits can take in all."""
+        """Return the longest that an attempt can take, including the cleanup and the lifespans."""
         return 2 * (grace(options) + options.timeout + CANCELLED_SECONDS)
 
     def review(self, uses: Collection[Use], now: float) -> Outcome | None:
-        """Return why the vnode reopens now, if it does."""
+        """Return the outcome if the attempt must be given up now, or None if it goes on."""
         options = self.move.options
         if self._closed_at == math.inf:
             current = self.move.phase(uses, now)

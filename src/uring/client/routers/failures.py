@@ -1,4 +1,4 @@
-"""Describes the application's exceptions, whose messages can contain a stranger's or secret key."""
+"""Describes and logs the application's exceptions, which can contain a hostile or secret key."""
 
 import traceback
 
@@ -9,13 +9,13 @@ from uring.utils.runtime.base import Runtime
 
 
 def describe_failure(error: BaseException | None, key: str) -> str | None:
-    """Like ``describe_error``.  The message could have any part of a secret key, so omit it."""
+    """Describe an error.  For a secret key, give only its type, as the text could leak the key."""
     text = describe_error(error)
     return type(error).__name__ if text and isinstance(key, SecretKey) else text
 
 
 def log_failure(runtime: Runtime, text: str, error: BaseException, key: str) -> None:
-    """Log ``error`` with its traceback.  ``text`` has a field for the key."""
+    """Log ``error`` with its traceback.  ``text`` is a format string with the field ``{key}``."""
     parts = traceback.format_exception(error)
     # Another key could forge a line of the log, or control the terminal that shows it.
     if reveal(key).isprintable() and all(redact(part, key) == part for part in parts):

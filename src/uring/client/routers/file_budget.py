@@ -16,13 +16,15 @@ from uring.utils.runtime.base import Cancellable, Condition, Runtime
 RESERVE = 1 / 3
 """The share of the limit that idle keys must leave free, for connections and for new keys."""
 HARMLESS = 1 / 4
-"""While less than this share is in use, no key ends, whatever the estimate for the new ones."""
+"""No idle key is ended while less than this share of the limit on descriptors is in use."""
 FIRST_ESTIMATE = 3
-"""A key's descriptors until one has started.  A SQLite database in WAL mode has this many."""
+"""The descriptors per key that are assumed at first.  A SQLite database in WAL mode has this
+many."""
 DECAY = 0.9
-"""The least share of the estimate that remains after a review."""
+"""With each count, the estimate of descriptors per key falls to no less than this share of
+itself."""
 MARGIN = 2
-"""A key starts once there is room for this many times the average."""
+"""A key starts once this many times the average key's descriptors are free."""
 OPENING_SECONDS = 0.25
 """How long a new key's first requests are expected to open further files."""
 REVIEW_SECONDS = 0.25
@@ -51,7 +53,10 @@ class Key(Protocol):
 
 
 class FileBudget:
-    """:param count: None turns the budget off."""
+    """Delays the start of keys, and ends idle ones, to keep file descriptors available.
+
+    :param count: Returns the descriptors in use, and their limit.  None turns the budget off.
+    """
 
     def __init__(self, runtime: Runtime, subject: str, count: Callable[[], Usage] | None) -> None:
         self._runtime = runtime
@@ -68,7 +73,7 @@ class FileBudget:
         self._has_warned = False
 
     def add(self, key: Key) -> None:
-        """Make room for a key's lifespan.  The key is notified once it no longer has to wait."""
+        """Queue a key until its lifespan can get descriptors.  Then notify ``key.changed``."""
         if self._count is None:
             return
         self._waiting[key] = None
@@ -79,7 +84,7 @@ class FileBudget:
         return key in self._waiting
 
     def admit(self, key: Key) -> None:
-        """End a key's wait, whether or not there is room."""
+        """Let a queued key start now, even if descriptors are short."""
         if key in self._waiting:
             del self._waiting[key]
             self._keys[key] = None

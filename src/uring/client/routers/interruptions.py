@@ -10,7 +10,7 @@ from uring.utils.runtime.base import Runtime
 
 
 class Interruptions:
-    """The interrupted uses of a worker.  An abandoned one stays here after its key has ended."""
+    """Tracks a worker's interrupted uses, and cancels those that do not return in time."""
 
     def __init__(
         self, runtime: Runtime, get_stop: Callable[[], endings.Stop], stop_log: StopLog

@@ -1,4 +1,4 @@
-"""The keys of one worker.  Each has one operation at a time, from its claim to its release."""
+"""The keys of one worker.  Each has one *operation*, a task that claims, serves and releases it."""
 
 from __future__ import annotations
 
@@ -22,14 +22,17 @@ if TYPE_CHECKING:
 PREVIOUS_OWNERSHIP_SECONDS = 1.0
 """How long a request waits for a lost ownership to end, before it tries another worker."""
 STOPPING_SECONDS = 0.5
-"""How long it waits for a key that a stop has closed, before its entry looks for an owner again."""
+"""How long a request waits for a key that a stop has closed, before its entry tries again."""
 
 Operation: TypeAlias = Callable[[LiveKey], Awaitable[Refusal | None]]
 """Obtains the key, calls :meth:`LiveKey.serve` and releases the key, or returns why it cannot."""
 
 
 class KeyTable:
-    """:param unclaimed: Why a request gives up while its key's operation has yet to obtain it."""
+    """Starts a worker's keys on demand, and makes requests wait until their key is live.
+
+    :param unclaimed: The refusal for a request that times out before the worker has got its key.
+    """
 
     def __init__(
         self, context: Context, subject: str, options: KeyOptions, unclaimed: Refusal
@@ -50,7 +53,7 @@ class KeyTable:
     async def acquire(
         self, key: str, use: Use, operation: Operation, deadline: float
     ) -> LiveKey | Refusal:
-        """Add ``use`` to ``key``.  Start ``operation``, unless the key has one that succeeds."""
+        """Add ``use`` to ``key`` once that is live.  If no task runs it, start ``operation``."""
         while True:
             live = self.keys.get(key)
             is_new = live is None
@@ -67,7 +70,7 @@ class KeyTable:
                 return outcome
 
     async def _wait(self, live: LiveKey, use: Use, deadline: float) -> LiveKey | Refusal | None:
-        """Return None if the key's operation has ended without an outcome for this request."""
+        """Wait until the key admits ``use``, or refuses it.  Return None if it has just ended."""
         began = self._runtime.seconds()
         while not live.admit(use):
             now = self._runtime.seconds()
@@ -90,7 +93,7 @@ class KeyTable:
         return Refusal("unavailable", _DELAYS[live.stage])
 
     def start(self, live: LiveKey, operation: Operation) -> None:
-        """Start an operation on a key that has none."""
+        """Add a key to the table, and run ``operation`` for it in a task, until the key is done."""
         self.keys[live.key] = live
         self._variables.copy().run(self._runtime.spawn, self._operate(live, operation))
 
@@ -109,7 +112,7 @@ class KeyTable:
 
     @property
     def is_idle(self) -> bool:
-        """Whether no key has been in use for ``idle``."""
+        """Whether no key has been in use for as long as the option ``idle`` says."""
         unused_since = self._runtime.seconds() - self.shared.options.idle
         return all(
             live.is_idle and live.idle_since <= unused_since
@@ -123,7 +126,10 @@ class KeyTable:
 
 
 def _deserves_own_operation(use: Use, outcome: LiveKey | Refusal) -> bool:
-    """Another request's operation may have been only a lookup, or not allowed to evict a key."""
+    """Return whether to retry after a refusal that another request's operation has produced.
+
+    That request may not have been allowed to claim the key, or to evict another, while this one is.
+    """
     if isinstance(outcome, LiveKey):
         return False
     return outcome.code == "free" or (outcome.can_evict and use.may_evict)

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 READ_SECONDS = 1.0
 """How long a request with an unknown tag waits for a cluster that does not respond."""
 READ_PAUSE_SECONDS = 0.1
-"""The pause between two reads of the list, which limits what forged tags cost the cluster."""
+"""The pause between two reads of the list of workers, which limits the load from forged tags."""
 REJOIN_SECONDS = 5.0
 """How long a worker that has started in an outage waits for the others to register again."""
 REVIEW_SECONDS = 0.25
@@ -36,9 +36,9 @@ REVIEW_SECONDS = 0.25
 class Process:
     peer: Peer
     is_stopping: bool = False
-    """Also true during a drain."""
+    """Whether the process is stopping or draining, so that it should get no new sessions."""
     read_at: float = -math.inf
-    """When a read has found it, unless the watch has caught up since."""
+    """When a direct read of the list found this process.  It is reset once the watch has it too."""
     probe: Task[None] | None = None
 
 
@@ -52,7 +52,8 @@ class KnownProcesses:
         self._outage_at = -math.inf
         self._started_at = context.runtime.seconds()
         self._complete_at = math.inf
-        """From when on an unknown tag counts as gone.  It is infinite until the list is read."""
+        """The time from which an unknown tag means that its process is gone.  It is infinite until
+        the list of workers has first been read."""
         self._wanted_reads = 0
         self._begun_reads = 0
         self._finished_reads = 0
@@ -83,7 +84,7 @@ class KnownProcesses:
         return refusal == EXITED or (refusal == UNREACHABLE and self.is_unlisted(tag))
 
     def is_unlisted(self, tag: str) -> bool:
-        """Return whether a process is missing from the list, and no outage explains that."""
+        """Return whether the cluster does not list a process, and no outage explains that."""
         process = self.by_tag.get(tag)
         if process is None:
             return True
@@ -122,7 +123,7 @@ class KnownProcesses:
     # -- unknown tags ------------------------------------------------------------------------------
 
     async def look_up(self, tag: str, deadline: float) -> bool:
-        """Look for an unknown tag.  Return False if it is neither found nor counts as gone."""
+        """Ask the cluster for an unknown tag.  Return whether it is now known, or surely gone."""
         membership = self._membership
         # The current read may have begun before that worker joined.
         wanted = self._begun_reads + 1
@@ -156,7 +157,10 @@ class KnownProcesses:
         self._note_list(items)
 
     def _note_list(self, items: Iterable[Item]) -> None:
-        """The first list after an outage or a restore can lack workers that have sessions."""
+        """Decide from when on the list of workers can be trusted to be complete.
+
+        After an outage or a restore, workers that have sessions need time to register again.
+        """
         now = self._runtime.seconds()
         if self._complete_at == math.inf:
             is_recovering = now >= self._started_at + CONTACT_SECONDS or has_placeholders(items)

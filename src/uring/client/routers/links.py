@@ -1,6 +1,6 @@
 """A connection over which an entry forwards ASGI messages to an owner, one exchange at a time.
 
-Each frame is a length and a message in MessagePack.  An exchange goes like this::
+Each frame is a length and a message in MessagePack.  An *exchange* is one request or WebSocket::
 
     -> Request
     <- Refusal                 the application has not seen it; or:
@@ -30,9 +30,9 @@ from uring.utils.runtime.network import PausableStream
 FRAME_BYTES_MAX = 65 << 20
 """This limits a WebSocket message to 64 MiB.  HTTP bodies are split."""
 QUEUED_BYTES_MAX = 128 << 10
-"""A connection stops reading while this much has not been consumed."""
+"""A connection stops reading while more than this many received bytes wait to be consumed."""
 UNANSWERED_SECONDS_MAX = 90.0
-"""How long a connection outlasts a network that drops its packets, at most."""
+"""A connection is aborted at the latest when its packets have gone unacknowledged for this long."""
 LINGER_SECONDS = 5.0
 """How long a closing connection has to deliver what was written."""
 SILENCE_SECONDS = 0.25
@@ -40,7 +40,7 @@ _FRAME_OVERHEAD = 256
 
 
 class ForwardedScope(TypedDict):
-    """The parts of an ASGI scope that travel."""
+    """The fields of an ASGI scope that an entry forwards.  Each means what it does in ASGI."""
 
     type: str
     asgi: NotRequired[dict[str, Any]]
@@ -63,33 +63,40 @@ class _Frame(msgspec.Struct, array_like=True, tag=True):
 
 
 class Request(_Frame):
+    """Starts an exchange: the entry offers a request or a WebSocket to this worker."""
+
     key: str
+    """The key as the client has sent it, and not its digest."""
     may_claim: bool
+    """Whether the worker may become the key's owner, or start a session, if there is none."""
     seconds: float
-    """How long the owner may wait for the key."""
+    """How long the worker may wait for the key to become live before it refuses."""
     scope: ForwardedScope
+    """The request's method, path, headers and so on, for the application."""
     may_evict: bool = False
-    """See :attr:`Use.may_evict`."""
+    """Whether the worker may end another key to make room, because all workers are full."""
 
 
 class Event(_Frame):
     message: dict[str, Any]
+    """An ASGI message, from the client to the application or the other way."""
 
 
 class Wanted(_Frame):
-    pass
+    """Asks the entry for the client's input, because the application has called ``receive``."""
 
 
 class Ended(_Frame):
     error: str | None
+    """A description of the exception that the application has raised, or None if it returned."""
 
 
 class Goodbye(_Frame):
-    pass
+    """Tells the entry that the owner takes no further requests on this connection."""
 
 
 class Ping(_Frame):
-    """An owner between two exchanges sends this back."""
+    """Checks that a worker responds.  It sends the frame back, if no exchange is running."""
 
 
 Frame: TypeAlias = Request | Refusal | Event | Wanted | Ended | Goodbye | Ping
@@ -100,7 +107,7 @@ class FrameTooLarge(ValueError):
 
 
 def _as_builtin(value: object) -> object:
-    """Convert what servers accept in a message, such as a generator of headers."""
+    """Convert a value that ASGI servers accept but msgspec does not, such as a header generator."""
     if isinstance(value, str):
         return str.__str__(value)
     if isinstance(value, int):
@@ -119,12 +126,15 @@ _decode = msgspec.msgpack.Decoder(Frame).decode
 
 
 class Link:
-    """:param patience: The connection is aborted if the other machine ignores it for this long."""
+    """One end of a connection between two workers, with flow control in both directions.
+
+    :param patience: The connection is aborted if its packets go unacknowledged for this long.
+    """
 
     def __init__(self, channel: Channel, patience: float = UNANSWERED_SECONDS_MAX) -> None:
         self.is_closed = False
         self.has_heard = False
-        """Set whenever data arrives."""
+        """Set whenever data arrives.  Whoever checks for silence resets it."""
         self.on_frame: Callable[[Frame], bool] = lambda frame: True
         """Sees each frame as it arrives, and returns whether to queue it for :meth:`take`."""
         self.on_close: Callable[[], None] = lambda: None
@@ -153,7 +163,7 @@ class Link:
             resolve(waiter, None)
 
     def changed(self) -> asyncio.Future[None]:
-        """Return a future for the next frame, the end of congestion, closing or :meth:`wake`."""
+        """Return a future that resolves on a frame, room to write, a close, or :meth:`wake`."""
         waiter = self._loop.create_future()
         if self._waiters:
             self._waiters = [each for each in self._waiters if not each.done()]
@@ -269,7 +279,7 @@ class Link:
             self.abort()
 
     def _check_answers(self) -> None:
-        """A firewall can forget one connection, while new ones to the same worker succeed."""
+        """Abort if packets go unacknowledged.  A firewall can drop just this one connection."""
         if self._stream.unanswered_seconds() >= self._patience:
             self.abort()
         else:

@@ -52,9 +52,10 @@ class LiveKey:
         self.uses: dict[Use, None] = {}
         self.idle_since = 0.0
         self.is_wanted = False
-        """Whether the application has accepted the key, so that it stays while it is idle."""
+        """Whether the application has accepted the key.  Only then does it stay live while idle."""
         self.has_redirected = False
-        """Whether it has sent a redirect, which can follow a change as well as a failed login."""
+        """Whether the application has sent a redirect.  That may or may not mean that the key has
+        state, because both a successful POST and a failed login can end in one."""
         self._waiters = 0
         self._claimers = 0
 
@@ -63,12 +64,13 @@ class LiveKey:
         self.lost_at = math.inf
         self.is_released = False
         self._released_at: float | None = None
-        """When the key was released while it was live.  New requests then wait for its end."""
+        """When the application released the live key.  New requests then wait for the key to
+        end."""
         self._abandon_at = math.inf
-        """When the lifespan exits without its uses.  It is infinite until the key must end."""
+        """When the lifespan exits even if uses are still running.  Infinite until :meth:`end`."""
 
     def advance(self, stage: Stage) -> None:
-        """Make one of the declared transitions.  The caller notifies :attr:`changed`."""
+        """Go to ``stage``, if ``TRANSITIONS`` allows that.  The caller notifies :attr:`changed`."""
         if stage is not self.stage and (self.stage, stage) not in TRANSITIONS:
             raise RuntimeError(f"a key cannot go from {self.stage.name} to {stage.name}")
         self.stage = stage
@@ -116,7 +118,7 @@ class LiveKey:
         return self._abandon_at < math.inf
 
     def close(self, reason: Reason) -> None:
-        """Admit nothing, and end as soon as the uses have."""
+        """Admit no new calls, and end the key as soon as its uses have finished."""
         if reason not in self.closed_for:
             self.closed_for |= {reason}
             self.changed.notify()
@@ -128,7 +130,7 @@ class LiveKey:
             self.changed.notify()
 
     def release(self) -> None:
-        """End as soon as the uses have, without interrupting any."""
+        """End the key as soon as its uses have finished, because the application asks for that."""
         self.is_released = True
         # A starting key must serve those that wait for it, or they would start it again forever.
         if self.stage is Stage.LIVE and self._released_at is None:
@@ -136,7 +138,7 @@ class LiveKey:
             self.changed.notify()
 
     def end(self, abandon_at: float) -> None:
-        """Interrupt all uses, and exit the lifespan after them, or else at ``abandon_at``."""
+        """Interrupt all uses.  Exit the lifespan once they return, or at ``abandon_at`` if not."""
         self._abandon_at = min(self._abandon_at, abandon_at)
         self.interrupt_if(lambda use: True)
         self.changed.notify()
@@ -195,7 +197,7 @@ class LiveKey:
                 self.changed.notify()
 
     def add_waiter(self) -> None:
-        """Keep the key until a request that waits for its start has had its turn."""
+        """Count a request that waits for the key, so that the key stays live to admit it."""
         self._waiters += 1
 
     def remove_waiter(self) -> None:
@@ -204,7 +206,10 @@ class LiveKey:
             self.changed.notify()
 
     def add_claimer(self) -> None:
-        """Keep the key from becoming idle.  Unlike a use, this delays no stop and no loss."""
+        """Keep the key from becoming idle while the request that has called ``claim`` is running.
+
+        Unlike a use, a claimer does not delay the key's end after a stop or a lost lease.
+        """
         self._claimers += 1
 
     def remove_claimer(self) -> None:
@@ -239,7 +244,7 @@ class LiveKey:
         self.advance(Stage.RELEASING)
 
     async def _wait_for_descriptors(self) -> bool:
-        """Return False if the ownership has ended during the wait."""
+        """Wait for enough free file descriptors.  Return False if the key has ended meanwhile."""
         files = self._shared.files
         files.add(self)
         if not files.is_waiting(self):
@@ -300,7 +305,7 @@ class LiveKey:
             await self.changed.wait(None if left == math.inf else left)
 
     def _seconds_to_stay(self) -> float:
-        """Return when to look at the key again, or 0 if it ends now."""
+        """Return the seconds until the key may have to end, or at most 0 if it must end now."""
         if self._must_end or (self.closed_for and not self.uses):
             return 0
         if self._is_needed:

@@ -1,4 +1,4 @@
-"""The base class for owners whose workers find each other through a ``Membership``."""
+"""The base class of the ``Owners`` of ``Router`` and ``SessionRouter``, which need no ring."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ class MemberOwners(ABC):
         )
 
     def announce_closed(self) -> None:
-        """Tell the other workers that this one's server has closed its listeners."""
+        """Tell the other workers that this one's server has closed its listening sockets."""
         self._membership.announce_closed()
 
     def stop(self, deadline: float) -> None:

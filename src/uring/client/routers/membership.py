@@ -38,7 +38,7 @@ def host_id() -> str:
 
 
 def has_placeholders(workers: Iterable[Item]) -> bool:
-    """Return whether a restore has emptied some of the workers' keys."""
+    """Return whether some workers' registrations are empty, as a restored cluster leaves them."""
     return any(each.lease and not each.value for each in workers)
 
 
@@ -59,7 +59,7 @@ def check_kind(record: Worker, other: Worker) -> None:
 
 
 class Membership(Session):
-    """Never gives up, because the server goes on answering requests that have no key.
+    """Keeps a worker registered.  It retries forever, as keyless requests still work meanwhile.
 
     :param on_end: Called with each lease that has ended, and whether it was this worker's.
     """
@@ -85,8 +85,8 @@ class Membership(Session):
         self.workers: dict[int, Worker] = {}
         """The running workers by their leases, including this one."""
         self.is_restoring = False
-        """Whether a worker from before a restore may still hold keys that the backup lacks.  Its
-        key has lost its value, and lasts as long as its lease could."""
+        """Whether the cluster was restored, and earlier workers may still own keys that it has no
+        records of.  Their registrations stay, empty, for as long as their leases could last."""
         self.on_change: Callable[[], None] = lambda: None
         """Called once the watch has filled :attr:`workers`, and after each change."""
         self.record = record
@@ -96,26 +96,27 @@ class Membership(Session):
         self._followed = FollowedKeys(context, workers_prefix(name), raises="never")
         self._on_end = on_end
         self.prepared: HeldLease | None = None
-        """The lease for which :attr:`secret` was fetched."""
+        """The lease for which the worker has fetched :attr:`secret`, and checked the other
+        workers."""
         self._has_registered = False
 
     @property
     def held(self) -> HeldLease | None:
-        """The lease under which this worker has joined, unless it has run out."""
+        """The lease under which this worker is registered, or None if it has no valid one."""
         lease = self.lease
         is_listed = lease is not None and self.registered_at and lease.id in self.workers
         return lease if lease is not None and is_listed and lease.seconds_left else None
 
     @property
     def obstacle(self) -> str:
-        """Why this worker cannot join, if waiting will not help."""
+        """Why this worker cannot join, or "" if it has joined, or only has to wait."""
         if self.error is not None:
             return "its client was closed"
         return "" if self.registered_at else self.joining.refusal
 
     @property
     def has_joined_before(self) -> bool:
-        """Whether only an outage can keep this worker from holding a lease."""
+        """Whether the worker has joined once and is not refused, so no lease means an outage."""
         return self._has_registered and not self.obstacle
 
     @property
@@ -132,7 +133,7 @@ class Membership(Session):
     def defers_to_successors(self) -> bool:
         """Whether this worker is draining, and another one can take new keys or sessions.
 
-        gunicorn signals its old workers before the new ones have started.
+        Until then, it takes them itself: gunicorn signals old workers before new ones have started.
         """
         return self.record.is_draining and bool(self.successors)
 
@@ -155,7 +156,7 @@ class Membership(Session):
         self.publish_soon()
 
     async def read_list(self) -> list[Item]:
-        """Return the workers' keys, which can be newer than :attr:`workers`."""
+        """Read the workers' registrations from the cluster.  :attr:`workers` can lag behind."""
         return [each async for each in self.calls.keys(workers_prefix(self._name))]
 
     # -- joining -----------------------------------------------------------------------------------

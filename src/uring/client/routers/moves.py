@@ -23,7 +23,7 @@ from uring.core.recipes.problems import STUCK_HANDOFF
 from uring.utils.runtime.base import Cancellable
 
 REVIEW_SECONDS = 0.25
-"""How often a postponed vnode is looked at, because its uses may have ended."""
+"""How often a vnode whose move is postponed is checked, because its uses may have finished."""
 
 
 def _uses_of(keys: Sequence[LiveKey]) -> list[Use]:
@@ -31,7 +31,7 @@ def _uses_of(keys: Sequence[LiveKey]) -> list[Use]:
 
 
 class RunningAttempt:
-    """Carries out one attempt, while the vnode's gate is draining."""
+    """Carries out one attempt to end a vnode's keys, while the ring admits no new ones for it."""
 
     def __init__(self, resources: Resources, number: int, move: Move) -> None:
         self.number = number
@@ -92,7 +92,7 @@ class RunningAttempt:
 
 
 class Moves:
-    """See :class:`uring.client.named_rings.gates.DrainPolicy`."""
+    """The ``DrainPolicy`` of a ``RingRouter``: tells the ring when a vnode's keys can be ended."""
 
     def __init__(self, table: KeyTable, resources: Resources) -> None:
         self._shared = table.shared

@@ -19,7 +19,7 @@ from uring.core.recipes.argument_checks import (
 from uring.core.recipes.routers import KEYS_MAX, name_problem
 
 type Lifespan = Callable[[Any], AbstractAsyncContextManager[Any]]
-"""Called with the ``LiveKey``."""
+"""The application's lifespan.  It is called with the ``LiveKey``."""
 TIMEOUT_SECONDS_MIN = 0.01
 SUCCESSOR_SECONDS = 30
 _TERMS = Terms("forwarding", "requests", "cert_key", "docs/guides/router.md#containers-and-tls")
@@ -33,11 +33,13 @@ class KeyOptions:
     shutdown_timeout: float
     max_keys: int
     count_descriptors: Callable[[], Usage] | None = None
-    """None in the simulator, whose runs must not depend on the real process."""
+    """Counts the open file descriptors.  None in the simulator, whose runs must be
+    deterministic."""
     keeps_idle_keys: bool = False
-    """Whether a key that the application has accepted stays after ``idle``."""
+    """Whether accepted keys stay live however long they are idle, as nothing saves their state."""
     successor_timeout: float = SUCCESSOR_SECONDS
-    """After this long without a worker that takes new keys, the service is probably stopping."""
+    """A drain ends after this long without a successor, as the whole service is probably
+    stopping."""
 
 
 def check_router_name(name: str) -> str:
@@ -75,7 +77,7 @@ def check_forwarding_port(
     cert_key: Any,
     plaintext: Any,
 ) -> PortOptions:
-    """Like the ring's options, but ``advertise`` can be a bare host, and implies ``listen``."""
+    """Check the port's options.  ``advertise`` may be a bare host, and implies ``listen``."""
     if advertise is not None:
         advertise = _with_port(check_text("advertise", advertise))
     return check_port_options(

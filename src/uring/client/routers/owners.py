@@ -1,4 +1,4 @@
-"""The interface between the middleware and a way of giving keys their owners."""
+"""``Owners``, the interface through which the ASGI middleware finds a key's owner in any router."""
 
 from collections.abc import Awaitable
 from typing import NamedTuple, Protocol
@@ -19,7 +19,7 @@ CONTACT_SECONDS = 2.0
 
 
 class Peer(NamedTuple):
-    """Another worker, during one lease.  A ``SessionRouter`` has a tag's number instead."""
+    """Another worker, under one lease.  For a ``SessionRouter``, ``lease`` encodes its tag."""
 
     name: str
     lease: int
@@ -40,14 +40,17 @@ class Attempt(Protocol):
     def __call__(
         self, peer: Peer | None, may_claim: bool, may_evict: bool = False, /
     ) -> Awaitable[Refusal | None]:
-        """Offer a request to a peer, or to this worker.  Return None once the application has it.
+        """Offer a request to ``peer``, or with None to this worker.  Return its refusal, if any.
 
         The worker may claim the key if ``may_claim``, and end another one for it if ``may_evict``.
         """
 
 
 def explain(refusal: Refusal | None, lease: HeldLease | None) -> Refusal | None:
-    """Blame the cluster if the entry's ``lease`` is overdue, because an outage stops owners too."""
+    """Return ``refusal``, or NO_CLUSTER if this worker has trouble renewing its own ``lease``.
+
+    An outage of the cluster also stops the owners, so it is then the likely cause.
+    """
     is_overdue = lease is None or lease.seconds_left < lease.ttl / 2
     if refusal is not None and refusal.code not in ("failed", "full") and is_overdue:
         return NO_CLUSTER
@@ -61,13 +64,13 @@ class Forwarding(Protocol):
     """Identifies the listening sockets of this worker's server, if they are known."""
 
     async def probe(self, peer: Peer) -> Refusal | None:
-        """Return UNREACHABLE or EXITED, unless the worker responds."""
+        """Ping a worker.  Return None if it responds, and otherwise UNREACHABLE or EXITED."""
 
     def accept(self, channel: Channel, parties: Parties) -> None:
         """Take over an incoming connection, whose handshake has succeeded."""
 
     def cut(self, lease: int, is_still_entry: bool = False) -> None:
-        """Close the connections that name a lease which has ended.
+        """Close the connections to and from the worker whose ``lease`` has ended.
 
         With ``is_still_entry``, keep those on which that worker forwards to this one.
         """
@@ -111,4 +114,4 @@ class Owners(Protocol):
         """Begin to end the keys.  Their uses are interrupted at ``deadline``."""
 
     async def close(self) -> None:
-        """Close the port, and end the lease unless a key's lifespan has yet to exit."""
+        """Close the port, and revoke the lease, unless a key's lifespan has yet to exit."""

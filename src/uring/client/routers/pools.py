@@ -38,7 +38,7 @@ def _shows_exit(error: StepFailed) -> bool:
 
 
 async def _accepts_connections(address: str) -> bool:
-    """The system accepts a connection even while the process that listens is blocked."""
+    """Return whether a TCP connection succeeds, as it does even if the process is blocked."""
     loop = asyncio.get_running_loop()
     try:
         async with asyncio.timeout(CHECK_SECONDS):
@@ -56,7 +56,7 @@ class Pool:
         self, context: Context, owners: Owners, peer: Peer, problems: ProblemGroup
     ) -> None:
         self.failing_since = math.inf
-        """Since when the worker has not responded."""
+        """Since when the worker has not responded, or infinity if it does."""
         self.refusal = UNREACHABLE
         """Why :meth:`open` has last failed."""
         self.is_silent = False
@@ -71,11 +71,12 @@ class Pool:
         self._idle: dict[Link, float] = {}
         self._active: set[Link] = set()
         self._retired: set[Link] = set()
-        """The active connections on which the worker has said goodbye."""
+        """The connections in use on which the worker has sent Goodbye, so they are not reused."""
         self._handshakes = asyncio.Semaphore(HANDSHAKES_MAX)
         self._has_ended = False
         self._is_doubted = False
-        """Whether a request has given up before its handshake could fail."""
+        """Whether a request has timed out while connecting, so that the next check pings the
+        worker."""
         self._monitor: Cancellable = self._runtime.spawn(self._keep_checking())
 
     def take_idle(self) -> Link | None:
@@ -95,7 +96,7 @@ class Pool:
         return None
 
     def put_back(self, link: Link, is_reusable: bool) -> None:
-        """End an exchange."""
+        """Return a connection to the pool after a request, or close it if it cannot be reused."""
         self._active.discard(link)
         link.discard_queued()
         if self._has_ended or link in self._retired or len(self._idle) >= IDLE_MAX:
@@ -166,7 +167,7 @@ class Pool:
     # -- monitoring --------------------------------------------------------------------------------
 
     async def _keep_checking(self) -> None:
-        """Tell a slow application from a worker that is cut off, although its lease is valid."""
+        """Ping a worker that has gone quiet, to tell a slow application from a broken network."""
         seconds = self._runtime.seconds
         while True:
             await asyncio.sleep(CHECK_SECONDS)

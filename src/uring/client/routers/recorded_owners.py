@@ -1,4 +1,4 @@
-"""The owners of ``Router``: each key has a record, which is attached to its owner's lease."""
+"""Finds owners for ``Router``: each key has a record, which is attached to its owner's lease."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 
 class _Claim(Use):
-    """The use that keeps a key until :meth:`RecordedOwners.claim` returns it."""
+    """A placeholder use, which keeps a key live until :meth:`RecordedOwners.claim` returns it."""
 
     kind: UseKind = "request"
     may_evict = True  # no other worker can take its key
@@ -108,7 +108,7 @@ class RecordedOwners(MemberOwners):
         self._sweeping = context.runtime.spawn(self._records.keep_sweeping())
 
     async def _read_workers(self) -> list[Worker]:
-        """Return none during an outage.  The membership checks them again before it joins."""
+        """Return the registered workers, or [] during an outage.  Joining checks them again."""
         reading = self._context.lease_calls(self._ttl).page(workers_prefix(self._name))
         with suppress(UringError, TimeoutError):
             page = await self._context.runtime.timeout(CONTACT_SECONDS, reading)

@@ -4,10 +4,10 @@ Any request can take effect late or twice, and any reply can get lost.  These ru
 lifespans of a key from overlapping, and keep a key from staying blocked:
 
 1. A claim succeeds only if there is no record, and attaches the record to the worker's lease.
-2. A claim's reply counts only while the lease that has claimed is held.
+2. A successful claim counts only if the worker still has the lease under which it was sent.
 3. The lifespan ends before the release is sent, and the release names the revision to delete.
-4. A *leftover* is a record on the worker's own lease that it does not know.  The worker deletes it,
-   even while it takes no new keys, and never serves under its revision.
+4. A *leftover* is a record on the worker's own lease for a key that it does not serve, as from a
+   late claim.  The worker deletes it, even while it takes no new keys, and never serves under it.
 5. The worker looks for a leftover only while it does nothing else with the key.
 """
 
@@ -37,9 +37,10 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 SWEEP_SECONDS = 30.0
-"""How often a worker compares the records on its lease with its keys."""
+"""How often a worker *sweeps*: it compares the records on its lease with the keys that it
+serves."""
 DOUBT_SECONDS = 1.0
-"""How soon it does so after a failed request, which may have left a record, or a failed sweep."""
+"""How soon a worker checks its records after a failed request, which may have left one behind."""
 FULL = Refusal("full", "all workers are full")
 NOT_JOINED = Refusal("busy", "the worker has not joined the router; see its log")
 
@@ -54,7 +55,7 @@ class Records:
         self._calls = membership.calls
         self._table = table
         self._process = process_name()
-        # Only a key that stays is ever idle for longer than `idle`.
+        # Keys normally end after `idle`, so this evicts idle ones only with keeps_idle_keys.
         self._capacity = Capacity(table.shared, min_idle=table.shared.options.idle)
         self._releases = Releases(membership, self._note_failure)
         self._has_doubts = False
@@ -127,7 +128,7 @@ class Records:
         return None
 
     async def _claim(self, key: str, lease: HeldLease) -> int | Refusal:
-        """Return the revision of the new record, or who has the key."""
+        """Create the key's record, and return its revision, or a refusal that names the owner."""
         record = record_of(self._name, key)
         while self._membership.held is lease:
             try:
@@ -148,7 +149,7 @@ class Records:
         return NOT_JOINED
 
     async def _defer_to(self, record: Item | None, lease: HeldLease) -> Refusal | None:
-        """Return a refusal that names the record's owner.  Delete a leftover instead."""
+        """Return a refusal that names the record's owner.  Delete a record that nobody serves."""
         if record is None:
             return None
         if not record.lease:
@@ -179,7 +180,7 @@ class Records:
             self._has_doubts = True  # the sweep is still due
 
     async def _sweep(self, lease: HeldLease) -> None:
-        """Delete the leftovers, and end the keys whose records somebody has deleted."""
+        """Delete this worker's records that have no key, and end its keys that have no record."""
         table = self._table
         served = [live for live in table.keys.values() if live.stage is Stage.LIVE]
         records = await self._calls.lease_keys(lease.id)

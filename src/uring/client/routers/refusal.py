@@ -22,15 +22,18 @@ failed
 
 
 class Refusal(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """The application has not seen the request, so retrying it is safe."""
+    """A worker's answer that it has not run a request, so that retrying it elsewhere is safe."""
 
     code: Code
+    """The kind of refusal, which tells the entry where to try next."""
     text: str
-    """The explanation in the 503 response.  Strangers read it, so it names no address or token."""
+    """The explanation in the 503 response.  Any client can read it, so it has no address or
+    token."""
     owner: int = 0
-    """For "moved", the lease to which the key's record is attached."""
+    """For "moved", the lease of the worker that owns the key, or 0 if that is unknown."""
     can_evict: bool = False
-    """For "full", whether the worker would make room if asked."""
+    """For "full", whether the worker could evict a key if it were asked again with
+    ``may_evict``."""
 
 
 STOPPING = Refusal("busy", "the worker is stopping")

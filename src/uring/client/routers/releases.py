@@ -11,7 +11,7 @@ from uring.errors import UringError
 from uring.utils.runtime.base import Task
 
 BATCH_MAX = 50
-"""etcd allows 128 operations in a transaction by default."""
+"""The most records that one request deletes. etcd allows 128 operations in a transaction."""
 GATHER_SECONDS = 0.005
 
 
@@ -28,7 +28,7 @@ class _Batch(NamedTuple):
 
 
 class Releases:
-    """A release waits for others only while one is in flight, and never for that one's reply."""
+    """Deletes a record immediately if no deletion is in flight, and otherwise in a brief batch."""
 
     def __init__(self, membership: Membership, on_failure: Callable[[UringError], None]) -> None:
         self._membership = membership

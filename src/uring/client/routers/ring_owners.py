@@ -1,4 +1,4 @@
-"""The owners of ``RingRouter``: a key belongs to the worker that has its vnode."""
+"""Finds owners for ``RingRouter``: a key belongs to the worker that has its vnode."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ CLOSED = Refusal("failed", "the worker is stopping")
 
 
 class RingOwners:
-    """One worker of a ring; see :class:`Owners`.  It is that worker's :class:`RouterHooks`."""
+    """The :class:`Owners` of a ``RingRouter``.  It runs a ring's worker, and gets its callbacks."""
 
     kind = "ring"
     _forwarding: Forwarding
@@ -90,9 +90,10 @@ class RingOwners:
         self._worker: RingWorker | None = None
         self._membership: Membership | None = None
         self._keys: VnodeKeys | None = None
-        """Set once the worker has joined."""
+        """The keys that this worker serves, or None until it has joined the ring."""
         self._secret = b""
-        """The newest secret, with which a worker that has left the ring goes on forwarding."""
+        """The ring's secret.  It is kept so that a worker can still forward after leaving the
+        ring."""
         self._leases: dict[int, str] = {}
         """The name of each running worker, by its lease."""
         self._is_opened = False
@@ -128,7 +129,7 @@ class RingOwners:
     # -- joining -----------------------------------------------------------------------------------
 
     async def start(self, forwarding: Forwarding) -> None:
-        """Raise the error of a refused join, but leave an outage to the background."""
+        """Join the ring, and raise if it refuses.  During an outage, go on in the background."""
         self._forwarding = forwarding
         self._follower = RingFollower.of(self._context, self._ring)
         self._follower.observers.append(self._observe)
@@ -220,7 +221,7 @@ class RingOwners:
         return explain(refusal, self.lease)
 
     async def _offer(self, key: str, attempt: Attempt, lease: int) -> Refusal | None:
-        """Offer a request to the worker with ``lease``, or with 0, to its vnode's owner."""
+        """Offer a request to the worker with ``lease``, or to the vnode's owner if that is 0."""
         state = self._follower.state
         if self._keys is None or state is None:
             return NOT_JOINED
@@ -229,7 +230,7 @@ class RingOwners:
         if lease:
             name = next((it for it, each in state.processes.items() if each.lease == lease), name)
         if name == self._name:
-            # The server waits for this request, and the next process waits for the server.
+            # Fail fast late in a stop: a waiting request delays the exit, and thus the restart.
             return CLOSED if self.stopping.is_closed_for_good else await attempt(None, True)
         if name is None or (process := state.processes.get(name)) is None:
             return NOT_SERVED

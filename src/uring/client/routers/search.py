@@ -1,7 +1,7 @@
 """Decides which worker an entry offers a request to.
 
-A rendezvous hash only proposes an owner.  The key's record decides, so a worker that does not own
-the key names the one that does.
+Without a cached owner, rendezvous hashing picks the worker to ask first.  Only the key's record
+says who owns it, so that worker either claims the key, or names the owner in its refusal.
 """
 
 import hashlib
@@ -17,14 +17,15 @@ from uring.core.recipes.routers import KEYS_MAX
 from uring.utils.backoff import backoff_delay
 
 REMEMBERED_MAX = 20_000
-"""For how many keys an entry remembers the owner, or twice the workers' ``max_keys`` if that is
-more.  The least recently used one is forgotten, and its next request may try to claim it."""
+"""The least size of an entry's LRU cache of owners.  It grows to twice the sum of all workers'
+``max_keys``.  A key that has dropped out only costs its next request another lookup."""
 PAUSE_SECONDS = 0.02
 PAUSE_SECONDS_MAX = 0.5
 ALL_STOPPING_SECONDS = 2.0
-"""How long a request waits if every worker is stopping.  It may keep the next one from starting."""
+"""How long a request waits if all workers are stopping.  This is short, because the request keeps
+its server from exiting, and a supervisor may start the next server only then."""
 _EXTRA_ATTEMPTS = 4
-"""How many redirections a round allows, beyond one attempt for each worker."""
+"""How many redirects one search for an owner may follow, beyond one attempt for each worker."""
 
 
 def rendezvous_score(key: bytes, lease: int) -> bytes:
@@ -119,7 +120,7 @@ class Search:
         return refusal.code in ("failed", "unavailable")
 
     def _propose(self, key: str, refusals: dict[int, Refusal]) -> int:
-        """Return the lease of the next worker to ask.  Stopping ones can only name an owner."""
+        """Return the lease of the next worker to ask, or 0. Stopping ones are the last resort."""
         workers = self._membership.workers
         candidates = [lease for lease, worker in workers.items() if not worker.is_stopping]
         remaining = [lease for lease in candidates or workers if lease not in refusals]

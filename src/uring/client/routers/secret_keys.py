@@ -7,7 +7,7 @@ from uring.core.recipes.routers import digest_of
 
 
 class SecretKey(str):
-    """A string with a key's digest, so that whatever stores or logs it reveals nothing.
+    """A key whose string value is only its digest, so that storing or logging it reveals nothing.
 
     Only the application, a ring's hash and the connection to the owner need :func:`reveal`.
     """
@@ -21,12 +21,12 @@ class SecretKey(str):
 
 
 def reveal(key: str) -> str:
-    """Return a key as its request has named it."""
+    """Return a key as the client has sent it, even if it is a :class:`SecretKey`."""
     return key.plain if isinstance(key, SecretKey) else key
 
 
 def redact(text: str, key: str) -> str:
-    """Replace a secret key in ``text``, even if it is escaped or lacks a scheme like "Bearer"."""
+    """Replace a secret key in ``text`` with its digest, even if escaped or without its "Bearer"."""
     if not isinstance(key, SecretKey):
         return text
     forms = key.plain, repr(key.plain)[1:-1], *key.plain.split()[-1:]

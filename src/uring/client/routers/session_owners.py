@@ -1,7 +1,7 @@
-"""The owners of ``SessionRouter``: a session belongs to the process that its tag names.
+"""Finds owners for ``SessionRouter``: a session belongs to the process that its tag names.
 
-Nothing is stored for a session, in the cluster or here.  All calls of this process's sessions are
-uses of one live key, which needs no lease, so that a stop ends them by the rules for any key.
+Nothing is stored for a session, in the cluster or here.  Instead, the calls of all sessions count
+as uses of a single ``LiveKey``, which needs no lease.  A stop can then treat them like any others.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 HERE = ""
-"""The key of a new session that starts where its request has arrived, if possible."""
+"""The key for a request without a session.  Its session starts in the entry, if possible."""
 SILENT_SECONDS = 60.0
 """How long a worker stays listed while its event loop is blocked."""
 NOT_REACHED = Refusal("unavailable", "the session's worker cannot be reached")
@@ -105,7 +105,7 @@ class SessionOwners(MemberOwners):
         sessions.idle_since = -math.inf
 
     async def _wait_until_listed(self) -> None:
-        """Delay the first session, whose tag the other workers would otherwise take for gone."""
+        """Wait until this worker is registered, or others would think that its tag is gone."""
         membership = self._membership
         wait = partial(membership.changed.until, lambda: membership.held or membership.obstacle)
         await wait(CONTACT_SECONDS)
@@ -181,7 +181,7 @@ class SessionOwners(MemberOwners):
     async def acquire(
         self, key: str, use: Use, may_claim: bool, deadline: float
     ) -> LiveKey | Refusal:
-        """Add a request to the sessions.  ``may_claim`` means that it would start one."""
+        """Admit a call of any session.  ``may_claim`` means that it would start a new session."""
         sessions = self._sessions
         if may_claim and (self.table.shared.is_stopping or self._membership.defers_to_successors):
             return STOPPING

@@ -1,4 +1,4 @@
-"""The part of a worker that each of its keys can reach."""
+"""The state that a worker's keys have in common."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 FAILURES_TOLERATED = 2
-"""How many failed lifespans the doctor ignores, because a stranger can name an unknown key."""
+"""How many failed lifespans ``uring doctor`` ignores, as any client can ask for an invalid key."""
 
 
 class Shared:
-    """The options and the state that all keys of a worker share."""
+    """A worker's options, the deadlines of its stop, its file budget and its problem reports."""
 
     def __init__(self, context: Context, subject: str, options: KeyOptions) -> None:
         self.runtime = context.runtime

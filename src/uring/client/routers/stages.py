@@ -10,7 +10,8 @@ class Stage(Enum):
     CLAIMING = auto()
     """The worker is asking for the key or for its vnode.  The key has no token yet."""
     STARTING = auto()
-    """The worker owns the key, and its lifespan is starting.  That can already spawn tasks."""
+    """The worker owns the key, and its lifespan is starting.  The lifespan can already spawn
+    tasks."""
     LIVE = auto()
     """Only this stage admits calls.  A stop or a move can close the key, and reopen it."""
     ENDING = auto()
@@ -18,7 +19,7 @@ class Stage(Enum):
     RELEASING = auto()
     """The lifespan has exited, and the key is no longer held.  Its record is being deleted."""
     LINGERING = auto()
-    """The key keeps its vnode, because an abandoned use may still be writing to its files."""
+    """A ``RingRouter``'s key keeps its vnode from moving, as an abandoned use may still write."""
     DONE = auto()
     """The key has left its worker's table, so it can start again."""
 
@@ -47,8 +48,8 @@ class LifespanStage(Enum):
     """How far the application's context manager has come.  It runs in a task of its own."""
 
     ENTERING = auto()
-    """It has not yielded.  A key without a lifespan stays in this stage."""
+    """The lifespan has not yielded yet.  A key without a lifespan stays in this stage."""
     ENTERED = auto()
     CANCELLED = auto()
-    """Its task was cancelled after it had yielded, which ends the key."""
+    """The lifespan's task was cancelled after it had yielded, which ends the key."""
     FAILED_TO_EXIT = auto()

@@ -1,7 +1,7 @@
-"""Logs how long a worker's stop may take, and afterwards what it has saved and what it has cut.
+"""Logs how long a worker's stop may take, and then which keys it saved and which calls it cut off.
 
-Servers show other programs' messages only from the level of warnings.  So a stop that has had to
-wait, or has lost anything, logs warnings.  A quick and clean one stays out of sight.
+Servers show a library's messages only from the warning level up.  So a stop that has had to wait,
+or has lost anything, logs warnings.  A quick and clean one logs at the info level.
 """
 
 import math
@@ -13,7 +13,8 @@ from uring.client.routers.uses import UseKind
 from uring.utils.runtime.base import Runtime
 
 MARGIN_SECONDS = 10.0
-"""The time for the last steps of a stop, and for the lifespans' exits."""
+"""The time that a stop needs beyond ``shutdown_timeout``, to cancel calls and exit the
+lifespans."""
 
 _NOUNS: dict[UseKind, str] = {
     "read": "request",
@@ -28,11 +29,12 @@ _NOUNS: dict[UseKind, str] = {
 
 
 class StopLog:
-    """Ignores the cuts and the exits that come before :meth:`begin`."""
+    """Counts the calls that a stop interrupts and the lifespans that exit, after :meth:`begin`."""
 
     def __init__(self, runtime: Runtime, subject: str, shutdown_timeout: float) -> None:
         self.drain = 0.0
-        """The option ``drain``, for which a supervisor must wait as well."""
+        """The seconds of the option ``drain``, which add to the time that a supervisor must
+        allow."""
         self._runtime = runtime
         self._subject = subject
         self._timeout = shutdown_timeout
@@ -40,7 +42,7 @@ class StopLog:
         self._has_waited = False
         self._drained_for: float | None = None
         self._cut: dict[Hashable, UseKind] = {}
-        """Both its key and its entry can interrupt a call, which still counts only once."""
+        """The kind of each interrupted call.  It counts once, even if it is interrupted twice."""
         self._is_overdue = False
         self._open_lifespans = 0
         self._saved = 0
@@ -76,7 +78,7 @@ class StopLog:
         return not self._has_waited and self._runtime.seconds() >= self._began + LASTING_SECONDS
 
     def announce_wait(self, running: Iterable[UseKind]) -> None:
-        """Say how long the stop may take, if a kill would lose anything now."""
+        """Log how long the stop may take, if there are running uses or lifespans to wait for."""
         nouns = [_NOUNS[kind] for kind in running] or ["lifespan"] * self._open_lifespans
         if nouns:
             self._has_waited = True

@@ -13,10 +13,13 @@ from uring.utils.runtime.base import Cancellable
 
 
 class Stopping:
-    """A ``Router`` gives up each key as soon as it can, so that another worker takes it.
+    """Closes and ends the keys of a stopping worker.
 
-    :param is_only_owner: Nobody else can serve the keys, as in a ``RingRouter``.  So they all stay
-        open, and new ones start, until the server and every key are ready to end.
+    A ``Router`` gives up each key as soon as it can, so that another worker takes it.
+
+    :param is_only_owner: Whether nobody else can serve the keys, as in a ``RingRouter``.  They then
+        all stay open, and new ones start, until the server and every key are ready to end.
+
     :param listeners: The kinds of uses that the stop does not wait for.
     """
 
@@ -24,7 +27,7 @@ class Stopping:
         self, table: KeyTable, *, is_only_owner: bool, listeners: frozenset[UseKind] | None = None
     ) -> None:
         self.is_closed = False
-        """Whether no key starts now."""
+        """Whether the stop currently keeps new keys from starting."""
         self._table = table
         self._shared = table.shared
         self._runtime = table.shared.runtime
@@ -41,14 +44,14 @@ class Stopping:
 
     @property
     def is_over(self) -> bool:
-        """Whether it is too late for any lifespan to begin its exit, or to finish it."""
+        """Whether the stop's last deadline has passed, so it waits for no key any longer."""
         stop = self._shared.stop
         now = self._runtime.seconds()
         has_exited = all(live.stage is Stage.LINGERING for live in self._table.keys.values())
         return now >= (stop.abandon_at if has_exited else stop.give_up_at(self._abandoned_at))
 
     def holds_up_server(self, kind: UseKind) -> bool:
-        """Return whether a server that waits for its connections would wait for this in vain."""
+        """Return whether to cut this kind of call, as it would keep the server from exiting."""
         return kind == "socket" or (kind in self._listeners and not self._has_lasting_uses)
 
     def begin(self, interrupt_at: float) -> None:
@@ -57,7 +60,7 @@ class Stopping:
         self._review()
 
     async def finish(self) -> None:
-        """Wait for all keys, but not forever.  The server has no more requests of its own."""
+        """Wait for all keys to end, up to the deadline.  Call this once the server has finished."""
         table = self._table
         self._waits_for_server = False
         self._review()

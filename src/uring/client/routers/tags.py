@@ -26,5 +26,5 @@ def tag_of(key: str) -> str:
 
 
 def number_of(tag: str) -> int:
-    """Return the number that takes the place of a lease's ID in connections between workers."""
+    """Return a tag as a number, which names its process where other routers use a lease's ID."""
     return int(tag, 16)

@@ -28,7 +28,7 @@ task
 
 
 class Use(ABC):
-    """Keeps a key from its admission until :meth:`LiveKey.leave`.  All but tasks are *calls*."""
+    """A call or a task.  It keeps its key live from its admission until :meth:`LiveKey.leave`."""
 
     began = 0.0
     interrupted_at = math.inf
@@ -40,7 +40,7 @@ class Use(ABC):
     @property
     @abstractmethod
     def kind(self) -> UseKind:
-        """The kind changes as the call proceeds, without any notification."""
+        """What the use is doing now.  It changes as a call proceeds, without any notification."""
 
     @property
     def waiting_since(self) -> float:
@@ -53,7 +53,7 @@ class Use(ABC):
 
     @abstractmethod
     def interrupt(self) -> None:
-        """Tell a call's client, and give the application a disconnect.  Cancel a task."""
+        """Disconnect a call's client, and tell the application so.  For a task, cancel it."""
 
     @abstractmethod
     def cancel(self) -> None:

@@ -1,4 +1,4 @@
-"""The keys of a ring's worker.  Each one is an open block of its vnode."""
+"""Runs a ``RingRouter``'s keys.  Each holds a ``serving`` block, which keeps its vnode here."""
 
 from operator import attrgetter
 
@@ -26,7 +26,7 @@ def keys_of(gates: Gates, vnode: int) -> list[LiveKey]:
 
 
 class _Hold:
-    """An ownership, as :meth:`LiveKey.serve` needs it."""
+    """Presents the worker's ownership of a vnode as the lease that :meth:`LiveKey.serve` needs."""
 
     def __init__(self, ownership: Ownership) -> None:
         self._ownership = ownership
@@ -53,7 +53,7 @@ class VnodeKeys:
             live.lose()
 
     async def operate(self, live: LiveKey, deadline: float) -> Refusal | None:
-        """Serve a key inside a block of its vnode; see :data:`Operation`."""
+        """Wait for the key's vnode, and keep it here while the key is live, or else refuse."""
         try:
             return await self._serve(live, deadline)
         finally:
@@ -78,7 +78,7 @@ class VnodeKeys:
                 # The lifespan may not have saved its state, or closed its files.
                 self._gates.reopen(vnode)
                 self._resources.changes.notify()
-            await live.linger()  # no token fences files
+            await live.linger()  # a use that still runs could write to the files as they move
         finally:
             self._gates.exit(vnode, live)
         return None

@@ -17,11 +17,12 @@ Work: TypeAlias = Callable[[Draft], None]
 Commit: TypeAlias = Callable[[Work], Awaitable[None]]
 type _Riders = list[tuple[Work, Deferred[bool]]]
 RIDERS_MAX = 50
-"""Each one adds a comparison and a write to the transaction, and etcd allows only 127 of those."""
+"""The most changes that join another one's commit.  Each adds a comparison and a write to the
+transaction, and etcd allows only 127 of those."""
 
 
 class ChangeQueue(RequestLock):
-    """The lock that a change holds.  A *rider* is a change that another one's commit includes."""
+    """The lock that serializes a ring's changes.  A *rider* shares another change's commit."""
 
     def __init__(self) -> None:
         super().__init__()

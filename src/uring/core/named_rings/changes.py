@@ -1,8 +1,8 @@
 """The changes that workers and operators make to a named ring, apart from joins and recoveries.
 
-Each function changes a :class:`Draft`, or raises an error.  A worker's request names its lease and
-the generations that it has seen, so a late duplicate changes nothing.  A late announcement or
-request to leave does take effect, until its worker corrects it.
+Each function changes a :class:`Draft`, or raises an error.  Any request can arrive late or twice.
+Most name the worker's lease and the generations that it has seen, so a late duplicate changes
+nothing.  A late announcement or request to leave does take effect, until its worker corrects it.
 """
 
 from collections.abc import Sequence
@@ -47,7 +47,7 @@ def adopt(draft: Draft, origin: str, new_id: int) -> None:
 
 
 def begin(draft: Draft, name: str, lease: int, vnodes: Sequence[tuple[int, int]]) -> None:
-    """Record that an owner holds its new vnodes, so that their data must be kept from now on."""
+    """Record that an owner is about to serve its new vnodes, whose data must then be kept."""
     draft.check_numbers(number for number, _ in vnodes)
     if draft.is_running(name, lease):
         for number, generation in vnodes:
@@ -58,7 +58,7 @@ def begin(draft: Draft, name: str, lease: int, vnodes: Sequence[tuple[int, int]]
 def commit(
     draft: Draft, parties: Parties, vnodes: Sequence[tuple[int, int]], transfer: str
 ) -> None:
-    """Make the receiver the owner of the vnodes that it has received."""
+    """Complete a handoff: make the receiver the owner of vnodes, given as (number, generation)."""
     draft.check_numbers(number for number, _ in vnodes)
     if draft.lists_copies and not transfer:
         raise Conflict("the ring was upgraded during the transfer; commit it with its ID")
@@ -154,7 +154,7 @@ def abandon(draft: Draft, name: str) -> int:
 
 
 def upgrade(draft: Draft) -> None:
-    """Let the ring list copies and joins."""
+    """Convert a ring to format 2, which lists copies, and records each worker's last join."""
     if draft.lists_copies or not draft.hold:
         return
     state = replace(draft.state, record=draft.record())

@@ -1,6 +1,6 @@
-"""Changes the list of copies that workers have apart from the owner's.
+"""Updates the record's list of the copies that workers other than a vnode's owner have.
 
-A worker names each vnode's token or its copy's ID, so a late duplicate changes nothing.
+Each request names the vnode's token or the copy's ID, so a late duplicate changes nothing.
 """
 
 from collections.abc import Iterable
@@ -13,7 +13,10 @@ from uring.errors import Conflict
 
 
 def confirm(draft: Draft, slot: int, held: Iterable[tuple[int, int, str]]) -> None:
-    """Record that an owner durably holds its vnodes, given as (number, token, transfer)."""
+    """Make earlier copies spare, now that the owner has confirmed that its own is durable.
+
+    ``held`` has each vnode's number and token, and the ID of the transfer that brought its data.
+    """
     for number, token, transfer in held:
         vnode = draft.vnodes[number]
         if (vnode.owner, vnode.token) != (slot, token):
@@ -28,7 +31,7 @@ def confirm(draft: Draft, slot: int, held: Iterable[tuple[int, int, str]]) -> No
 
 
 def forget(draft: Draft, slot: int, gone: Iterable[tuple[int, str]]) -> None:
-    """Remove the copies that a worker no longer has, given as (number, ID)."""
+    """Remove from the list the copies that a worker no longer has, given as (vnode, copy's ID)."""
     for number, copy_id in gone:
         listed = draft.vnodes[number].copy_of(slot)
         if listed is not None and listed.id == copy_id:
@@ -36,9 +39,9 @@ def forget(draft: Draft, slot: int, gone: Iterable[tuple[int, str]]) -> None:
 
 
 def keep_found(draft: Draft, slot: int, found: Iterable[tuple[int, str]]) -> None:
-    """List the copies that a worker has found, given as (number, ID).
+    """List a worker's found copies as kept.  They are given as (vnode, copy's ID).
 
-    A late duplicate can list a copy that is gone, until its worker removes it again.
+    A late duplicate of the request can list a copy that is gone, until its worker unlists it again.
     """
     for number, copy_id in found:
         vnode = draft.vnodes[number]
@@ -48,7 +51,7 @@ def keep_found(draft: Draft, slot: int, found: Iterable[tuple[int, str]]) -> Non
 
 
 def dispute(draft: Draft, name: str, vnodes: Iterable[tuple[int, int]]) -> None:
-    """Suspend the vnodes that a worker's copy states contradict, given as (number, token)."""
+    """Suspend vnodes, given as (number, token), whose copy states contradict the record."""
     numbers = [
         number
         for number, token in vnodes
@@ -56,7 +59,7 @@ def dispute(draft: Draft, name: str, vnodes: Iterable[tuple[int, int]]) -> None:
     ]
     if not draft.processes[name].can_load:
         own = draft.members[name].slot
-        # A swap may have left half of its own files, which must not count as a rival.
+        # An interrupted load may have left half of the files, which a recovery must not choose.
         if any(draft.vnodes[it].owner == own and draft.vnodes[it].order for it in numbers):
             raise Conflict("it must load a vnode from the backup, so pass backup= to its storage")
     if numbers:
@@ -65,7 +68,7 @@ def dispute(draft: Draft, name: str, vnodes: Iterable[tuple[int, int]]) -> None:
 
 
 def discard(draft: Draft, name: str, copies: Iterable[tuple[int, str]]) -> list[int]:
-    """Give up kept copies, given as (number, ID).  Return the vnodes for which that is refused."""
+    """Let a worker delete kept copies, given as (vnode, ID).  Return the refused vnodes."""
     slot = draft.member(name).slot
     state = draft.state
     serving = {state.members[each].slot: set(state.missing(each)) for each in draft.processes}

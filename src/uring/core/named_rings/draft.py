@@ -1,4 +1,4 @@
-"""A changeable copy of a named ring, with the steps that several changes share."""
+"""A mutable copy of a named ring's state, with the steps that several changes share."""
 
 import heapq
 from array import array
@@ -19,7 +19,8 @@ from uring.core.recipes.rings.state import RingState
 from uring.errors import BadRequest, Conflict, NotFound
 
 PREDECESSORS_MAX = 16
-"""If a worker's origin has been forgotten, the worker merely suspends the whole ring again."""
+"""How many earlier origins a ring remembers.  A worker from an older one only causes a needless
+suspension."""
 
 
 class Draft:
@@ -46,13 +47,14 @@ class Draft:
         self.rolled_back = record.rolled_back
         self.foreign = record.foreign
         self.deleted = deleted
-        """The creations of deleted rings of this name, whose directories must not join."""
+        """The IDs of deleted rings of this name, whose workers' directories must not join."""
         self.is_deleted = False
         self.processes = dict(state.processes)
         self.reports = dict(reports)
-        """The encoded copy states of each worker that has reported in this epoch."""
+        """The encoded copy states of each worker that has reported since the last suspension or
+        survey."""
         self.wait_seconds = 0.0
-        """If not 0, how long leases from a previous cluster may still be valid."""
+        """If not 0, how long workers of a previous cluster may still serve under their leases."""
         self.relies_on: list[str] = []
         """The workers whose leases must still be valid when the change is committed."""
 
@@ -83,7 +85,7 @@ class Draft:
     # -- workers -----------------------------------------------------------------------------------
 
     def is_running(self, name: str, lease: int) -> bool:
-        """Return whether a worker has this lease.  If so, the change will depend on it."""
+        """Return whether a worker has this lease.  If so, the commit checks that again."""
         if self.state.has_lease(name, lease):
             self.relies_on.append(name)
             return True
@@ -110,7 +112,7 @@ class Draft:
         self.members[name] = replace(member, replaced=member.replaced_vnodes(self.processes[name]))
 
     def forget_departed(self) -> None:
-        """Remove the workers that have left.  During a suspension, their copies may matter."""
+        """Remove the workers that have left, unless a recovery may still need their copies."""
         if self.suspended():
             return
         owners = {vnode.owner for vnode in self.vnodes}
@@ -181,7 +183,7 @@ class Draft:
         self.choose_loaders()
 
     def avoid_absent_targets(self) -> None:
-        """Send the vnodes that cannot stay where they are only to workers that are running."""
+        """Give a running target to each vnode whose owner is leaving or gone."""
         staying = {each.slot: each.weight for each in self.members.values() if each.weight}
         running = staying.keys() & {self.members[name].slot for name in self.processes}
         if not running or len(running) == len(staying):
@@ -214,7 +216,10 @@ class Draft:
         self.vnodes[number] = replace(vnode, order=replace(vnode.order, is_cancelled=True))
 
     def choose_loaders(self) -> None:
-        """Let each vnode's target load it, or else a worker that can, and that hands it over."""
+        """Choose the worker that loads each vnode which exists only in the backup.
+
+        That is its target, if possible.  Otherwise, a running worker with a backup stands in.
+        """
         able = (self.members[name] for name, each in self.processes.items() if each.can_load)
         loaders = sorted(each.slot for each in able if each.weight)
         substitutes = cycle(loaders)
@@ -228,7 +233,10 @@ class Draft:
                 self.order(number, slot, vnode.order)
 
     def _move_loads_first(self, targets: array[int]) -> None:
-        """Spare a worker its loads before its served vnodes, because its disk may be full."""
+        """If a worker must give up vnodes, choose those that it has yet to load from the backup.
+
+        Its disk may be too full for them, and unlike served vnodes, they have no data to move.
+        """
         loads: dict[int, list[int]] = {}
         for number, vnode in enumerate(self.vnodes):
             if vnode.order is not None and vnode.is_only_in_backup:
@@ -242,7 +250,7 @@ class Draft:
     # -- copies ------------------------------------------------------------------------------------
 
     def list_copy(self, number: int, copy: Copy) -> None:
-        """List a worker's copy in place of its previous one."""
+        """Add a worker's copy to the vnode's list, replacing any earlier one of that worker."""
         if self.lists_copies:
             others = (each for each in self.vnodes[number].copies if each.slot != copy.slot)
             self.vnodes[number] = replace(self.vnodes[number], copies=(*others, copy))
@@ -268,7 +276,7 @@ class Draft:
         affected = [number for number in numbers if self.vnodes[number].phase != "suspended"]
         for number in affected:
             vnode = self.vnodes[number]
-            # Workers may have carried the order out, and served since.
+            # The order may already have been carried out, so a rollback must not run again.
             order = vnode.order
             if order is not None and (order.kind == "rollback" or order.is_cancelled):
                 order = None
@@ -295,7 +303,7 @@ class Draft:
         self.wait_seconds = max(self.wait_seconds, self.longest_ttl())
 
     def note_lost_history(self, origin: str, cause: str) -> None:
-        """Take into account that workers may have lived through a history that this ring lacks."""
+        """Stop trusting the record, because the cluster has lost changes that workers saw."""
         self.wait_for_unknown_leases()
         # A cluster that went back in time keeps its origin, and can go back again.
         if origin != self.state.origin:

@@ -18,7 +18,7 @@ LISTED_MAX = 64
 
 
 def refuse(draft: Draft, name: str, instance: str, memory: Memory, attempt: JoinAttempt) -> str:
-    """List a foreign directory, and return the refusal.  Return "" if this one may join."""
+    """List a directory from another cluster, and return why it is refused.  Else return ""."""
     listed = _find(draft, name, attempt.directory_id)
     is_accepted = listed is not None and listed.status == "accepted"
     # A refused directory stays so, even if this cluster is added to its old endpoints.
@@ -40,7 +40,7 @@ def refuse(draft: Draft, name: str, instance: str, memory: Memory, attempt: Join
 
 
 def decide(draft: Draft, name: str, directory_id: str, status: ForeignStatus) -> bool:
-    """Record an operator's decision.  Return False if the directory is not listed."""
+    """Record that an operator accepts or dismisses a refused directory.  False if it is unknown."""
     listed = _find(draft, name, directory_id)
     draft.foreign = tuple(
         replace(each, status=status) if each is listed else each for each in draft.foreign
@@ -53,7 +53,7 @@ def _find(draft: Draft, name: str, directory_id: str) -> ForeignDirectory | None
 
 
 def _would_disturb(draft: Draft, memory: Memory) -> bool:
-    """Return whether the directory has an unknown origin, and the ring has data of its own."""
+    """Return whether the directory has an unknown origin, and joining would suspend real data."""
     origins = (draft.state.origin, *draft.predecessors)
     if not draft.hold or memory.origin in origins:
         return False
@@ -67,7 +67,7 @@ def _would_disturb(draft: Draft, memory: Memory) -> bool:
 
 
 def _is_awaited(draft: Draft, name: str, instance: str) -> bool:
-    """Return whether an unfinished recovery knows this directory, which has yet to return."""
+    """Return whether a suspended ring is waiting for this member's directory to return."""
     member = draft.members.get(name)
     is_known = member is not None and member.instance == instance and not member.weight
     return is_known and bool(draft.suspended())

@@ -1,4 +1,4 @@
-"""Decides whether a process may join a named ring, and what its directory reveals about it."""
+"""Decides whether a worker may join a ring, and whether it shows that the cluster lost changes."""
 
 from collections.abc import Callable, Sequence
 
@@ -31,19 +31,22 @@ class JoinRequest:
     ttl: float
     process: Process
     memory: Memory | None
-    """None if its directory is new."""
+    """What its directory remembers of the ring, or None if the directory is new."""
     held: Sequence[int]
     """The vnodes whose copies its directory records as held."""
     attempt: JoinAttempt | None = None
-    """None if the ring has no ``hold``, or a directory of format 1 has not found the ring."""
+    """The IDs of the directory's recent joins, which reveal an outdated copy of it.  None if the
+    ring has no ``hold``, or if a directory of format 1 has found no ring in the cluster."""
     copy_states: Sequence[CopyState] = ()
-    """All of its copy states, if it has sent an ``attempt``.  A new directory may have none."""
+    """The copy state of every vnode.  Empty without ``attempt``, and possibly for a new
+    directory."""
 
 
 def join(draft: Draft, request: JoinRequest) -> str:
-    """Admit a worker.  A running one repeats its join once after the ring's upgrade.
+    """Admit a worker, and return "".  A running worker joins once more after the ring's upgrade.
 
-    Return the refusal of a foreign directory, or "".  Unlike the others, it changes the draft.
+    Most refusals are raised.  That of a directory from another cluster is returned instead, because
+    it is listed in the draft, which must still be committed.
     """
     name = request.name
     memory = request.memory
@@ -83,7 +86,7 @@ def join(draft: Draft, request: JoinRequest) -> str:
 
 
 def accept(draft: Draft, name: str, directory_id: str) -> None:
-    """Let one outdated or new directory of a worker join, unless another one joins first."""
+    """Let an outdated or new directory join as this worker, unless another one joins first."""
     member = draft.member(
         name,
         "; if it has left since the refusal, there is nothing to accept, so start it again",
@@ -130,14 +133,14 @@ def _check_copy_states(draft: Draft, request: JoinRequest) -> None:
 
 
 def _choose_format(draft: Draft, request: JoinRequest) -> None:
-    """Give an unused ring the format of its first worker.  Raise Refused if a join lacks IDs."""
+    """Upgrade an unused ring for its first worker.  Raise Refused if a join lacks needed IDs."""
     attempt = request.attempt
     if draft.lists_copies and attempt is None:
         raise Refused(f"the ring {draft.state.name!r} needs the IDs of a worker's joins")
     if draft.lists_copies or attempt is None or not draft.hold:
         return
     is_used = draft.members or any(has_had_owner(each.generation) for each in draft.vnodes)
-    # A directory with a count has outlived the upgrade that this cluster has forgotten.
+    # Only an upgraded ring counts joins, so a count shows that this cluster has lost the upgrade.
     if attempt.count or not (is_used or request.memory):
         draft.format = FORMAT
         draft.processes = {}  # they must join again, with their IDs
@@ -147,7 +150,7 @@ def _choose_format(draft: Draft, request: JoinRequest) -> None:
 
 
 def _last_join(draft: Draft, request: JoinRequest) -> LastJoin | None:
-    """Return None if the ring does not record joins, or does not know this directory."""
+    """Return the last recorded join of this directory, or None if the ring cannot know of any."""
     member = draft.members.get(request.name)
     if not draft.lists_copies or member is None or member.instance != request.instance:
         return None
@@ -169,7 +172,7 @@ def _is_accepted(draft: Draft, request: JoinRequest) -> bool:
 
 
 def _check_last_join(draft: Draft, request: JoinRequest) -> None:
-    """Refuse a directory that another copy has superseded."""
+    """Refuse an outdated copy of a directory: the worker has since joined with another copy."""
     last = _last_join(draft, request)
     attempt = request.attempt
     if last is None or attempt is None or not attempt.is_superseded_by(last):
@@ -185,7 +188,7 @@ def _check_last_join(draft: Draft, request: JoinRequest) -> None:
 
 
 def _is_ahead(draft: Draft, request: JoinRequest) -> bool:
-    """Return whether the ring has forgotten one of this directory's joins."""
+    """Return whether the directory has counted more joins than the ring, which has lost some."""
     last = _last_join(draft, request)
     attempt = request.attempt
     return last is not None and attempt is not None and attempt.count > last.count
@@ -200,7 +203,7 @@ def _record_join(draft: Draft, request: JoinRequest) -> None:
 
 
 def _has_missed_upgrade(draft: Draft, request: JoinRequest) -> bool:
-    """Return whether this directory comes from a history in which the ring was not upgraded."""
+    """Return whether neither the directory nor the ring has recorded a join since an upgrade."""
     attempt = request.attempt
     is_recorded = draft.members[request.name].last_join is not None
     return attempt is not None and not attempt.count and not is_recorded
@@ -219,7 +222,7 @@ def _keep_unusable_copies(
 
 
 def _distrust(draft: Draft, memory: Memory, request: JoinRequest) -> None:
-    """Stop relying on the ring's state where a returning worker may know better."""
+    """React to a worker that remembers a state of the ring which this cluster does not have."""
     cause = f"the worker {request.name!r} remembers a history that the cluster has lost"
     remembered_ttl = max((each.ttl for each in memory.members), default=0.0)
     is_known = memory.origin in draft.predecessors
@@ -270,7 +273,7 @@ def _admit(draft: Draft, request: JoinRequest, is_foreign: bool, is_accepted: bo
 def _check_replacement(
     draft: Draft, previous: Member, request: JoinRequest, is_foreign: bool
 ) -> None:
-    """Raise Conflict unless another directory can take a worker's name without an operator."""
+    """Raise Conflict if joining with another directory under a known name could lose data."""
     if owned := draft.owned_by(previous):
         problem = f"owns {len(owned)} vnodes, whose data is not in this directory"
     elif draft.suspended():
@@ -326,7 +329,7 @@ def _replace_directory(draft: Draft, previous: Member) -> None:
 
 
 def _await_new_confirmations(draft: Draft, member: Member) -> None:
-    """Protect a returning worker's spare copies, because their owner may be lost by now."""
+    """Keep a returning worker's spare copies until the owners again confirm their own data."""
     for number, copy in draft.copies_of(member).items():
         if copy.status == "spare":
             draft.list_copy(number, replace(copy, status="unconfirmed"))

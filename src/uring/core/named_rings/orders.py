@@ -1,29 +1,31 @@
-"""Orders vnodes to be loaded from the ring's backup; see "Orders" in docs/internals/rings.md.
+"""Gives and completes orders to load vnodes from the backup; see docs/internals/rings.md.
 
-A *load* is for a vnode that no worker holds, and any worker with a backup can carry it out.  The
-vnode's owner carries out a *rollback*, and a *replace*, which is for a lost ring's successor that
-has started empty.  Only the owner knows whether its swap has begun, so a cancellation only flags a
-rollback, and the owner commits the files that it has.
+There are three kinds.  A *load* is for a vnode whose data no worker has, so any worker with a
+backup can be its *loader*.  A *rollback* returns a served vnode to an earlier state.  A *replace*
+overwrites a vnode of a new ring that has started empty in place of a lost one.  The owner carries
+out these two.  Only it knows whether it has begun to swap the files, so cancelling just sets a
+flag, and the owner then commits whichever files it has.
 
-All loads of a command carry one time, that of the oldest vnode's backup, which keeps the record
-small.  It comes from the backup's own records, so no clock of the command or the loader matters.
-A new loader and a forced recovery keep it.  A rollback and a replace pin a manifest instead.  A
-repeated command can move a replace to an earlier manifest, as in an older copy of the backup, but
-never to a later one, which could be the successor's empty state.
+A load takes the newest manifest, but refuses a backup that is older than the command has shown.
+All loads of a command share that time, the oldest vnode's, which keeps the record small.  It comes
+from the backup's own records, so no clock matters, and it survives a change of loader and a forced
+recovery.  A rollback and a replace name a manifest instead.  Running the command again can change a
+replace to an earlier manifest, as for an older copy of the backup, but never to a later one, which
+could be the new ring's empty state.
 
-An order must not be carried out again over newer writes:
+An order must never be carried out a second time, over newer writes:
 
-- A repeated command loads nothing again.  A rollback names the vnode's token, and the record lists
-  the lost workers and the superseded rings.
+- Running a command again loads nothing twice.  A rollback names the vnode's token, and the record
+  lists the workers and the rings that earlier commands have declared lost.
 - A suspension ends all orders, because they may have been carried out.  The record still shows a
   load or a replace, so that a recovery ignores copies from before it.  Without a later copy, a
   forced recovery orders a new load.
-- A worker disputes an order that its copy has passed, which covers a cluster that has gone back in
-  time unnoticed.  If that cluster first gives the order to another worker, the backup's state is
-  served until the dispute, and both copies are kept.  An open load keeps its generation if it is
-  renewed or reassigned, so the first loader's copy still counts as later than the order.
-- A copy that was never served proves nothing.  If a load is ordered before a new vnode's owner has
-  opened it, the worker removes its copy state, instead of disputing the order.
+- A cluster that goes back in time unnoticed can revive an order.  A worker whose copy is newer than
+  the order then disputes the vnode.  If another worker gets the order first, the backup's state is
+  served until the dispute, and both copies are kept.  An unfinished load keeps its generation when
+  it is renewed or reassigned, so that the first loader's copy still counts as newer.
+- A copy that was never served has no writes.  So if a load is ordered before a new vnode's owner
+  has opened it, the worker removes its copy state, instead of disputing the order.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -44,7 +46,7 @@ ROLLED_BACK_MAX = 256
 def load_lost(
     draft: Draft, order: Order, manifests: Mapping[int, int], lost: Collection[str]
 ) -> None:
-    """Remove the ``lost`` workers, and order every vnode that no other worker holds."""
+    """Remove the ``lost`` workers, and order a load of every vnode whose data nobody else has."""
     _require_format(draft)
     names = [
         name for name in dict.fromkeys(lost) if name in draft.members or name not in draft.lost
@@ -92,10 +94,10 @@ def load_lost(
 def load_everything(
     draft: Draft, order: Order, manifests: Mapping[int, int], lineages: Iterable[int], force: bool
 ) -> None:
-    """Make a new ring the successor of the lost one that has written the backup.
+    """Order all vnodes of a new ring to be loaded from the backup of a lost ring.
 
-    :param manifests: The newest state of each vnode.  An owner that has started empty could back up
-        a newer, empty one before it sees its order.
+    :param manifests: The number of each vnode's newest manifest.  A replace names it, because an
+        owner that has started empty could back up that empty state before it sees its order.
     """
     if draft.suspended():
         command = ring_command("recover", draft.state.name)
@@ -117,7 +119,7 @@ def load_everything(
 
 
 def roll_back(draft: Draft, number: int, order: Order, token: int) -> None:
-    """Order an earlier state.  The vnode's ``token`` keeps a late duplicate from repeating that."""
+    """Order a rollback of a vnode.  Its ``token`` makes a late duplicate of the request fail."""
     _require_format(draft)
     draft.check_numbers([number])
     vnode = draft.vnodes[number]
@@ -137,7 +139,7 @@ def roll_back(draft: Draft, number: int, order: Order, token: int) -> None:
 
 
 def cancel_rollback(draft: Draft, number: int, token: int) -> None:
-    """Cancel only the rollback with this token, and only if it is still open."""
+    """Cancel a vnode's rollback, unless it has finished, or the vnode has another token by now."""
     if number >= len(draft.vnodes):
         raise NotFound(f"the ring has only the vnodes 0 to {len(draft.vnodes) - 1}")
     vnode = draft.vnodes[number]
@@ -146,7 +148,7 @@ def cancel_rollback(draft: Draft, number: int, token: int) -> None:
 
 
 def give_up(draft: Draft, numbers: Collection[int]) -> list[int]:
-    """Serve those of the vnodes that still wait without their backup, and return them."""
+    """Drop the orders of those vnodes whose load has failed or has no loader, and return them."""
     given_up = []
     for number in sorted(set(numbers) & set(draft.state.waiting)):
         vnode = draft.vnodes[number]
@@ -165,7 +167,7 @@ def give_up(draft: Draft, numbers: Collection[int]) -> list[int]:
 
 
 def commit(draft: Draft, name: str, lease: int, loaded: Collection[tuple[int, int]]) -> None:
-    """End orders, given as (number, token).  Only then may their vnodes be served."""
+    """Mark orders, given as (vnode, token), as carried out.  Only then are their vnodes served."""
     draft.check_numbers(number for number, _ in loaded)
     if draft.is_running(name, lease):
         slot = draft.members[name].slot
@@ -224,7 +226,7 @@ def _require_loader(draft: Draft, number: int) -> str:
 
 
 def _renewed(previous: Order | None, order: Order, manifest: int | None) -> Order:
-    """Return a load that continues an earlier order for the whole vnode."""
+    """Return ``order``, with the limits of the vnode's unfinished order for the same backup."""
     if previous is None or previous.backup != order.backup or previous.kind == "rollback":
         return order
     return replace(
@@ -237,7 +239,10 @@ def _renewed(previous: Order | None, order: Order, manifest: int | None) -> Orde
 
 
 def _forget_failures(draft: Draft) -> None:
-    """A renewed order has not failed yet, although it has the same generation."""
+    """Clear the failures that workers have announced for orders which this draft has renewed.
+
+    A failure names only the generation, which a renewal keeps, so it would seem to apply still.
+    """
     before = draft.state.vnodes
     for name, process in draft.processes.items():
         missing = tuple(
@@ -251,7 +256,7 @@ def _forget_failures(draft: Draft) -> None:
 
 
 def _resume_held(draft: Draft, lost: Collection[str]) -> list[int]:
-    """Resume the suspended vnodes that survivors have, and return those that none has."""
+    """Recover the suspended vnodes that the remaining workers have, and return the others."""
     if not draft.suspended():
         return []
     for name in lost:

@@ -52,9 +52,9 @@ def _plan(state: RingState, change: RingChange) -> Plan:
 
 
 def _digest(state: RingState, planned: Plan) -> str:
-    """Hash the assignment before and after a plan.
+    """Hash the vnodes' targets before and after a plan, to detect later that it is outdated.
 
-    The ring's revision cannot tell whether a plan is outdated, because each handoff raises it.
+    The ring's revision cannot do that, because each handoff raises it.
     """
     facts = (state.origin, planned.ring.definition.nodes, planned.digest)
     found = hashlib.blake2b(repr(facts).encode(), digest_size=8)

@@ -20,7 +20,7 @@ type _Key = tuple[Kind, str, tuple[str, ...]]
 
 @define(eq=False)
 class ProblemLog:
-    """Logs each problem once it has lasted for two checks, and again when it is over."""
+    """Logs each problem that two checks in a row have found, and logs again when it is over."""
 
     _engine: Engine
     _is_responsible: Callable[[], bool]

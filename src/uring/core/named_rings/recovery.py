@@ -25,15 +25,17 @@ type CopyStates = Mapping[Member, CopyState]
 
 _REPORT = msgspec.msgpack.Decoder(list[tuple[int, CopyState]])
 _FRESHNESS = {"received": 0, "sent": 1, "held": 2}
-"""Orders the copies of one generation.  A sender may have served the vnode after a transfer."""
+"""Ranks the copies of one generation, newest highest.  "sent" beats "received", because the sender
+may have served the vnode again after a transfer that was never committed."""
 
 
 class Preference(NamedTuple):
-    """The worker that an operator prefers."""
+    """The worker whose copies an operator wants a forced recovery to choose."""
 
     worker: str | None = None
     lineage: int | None = None
-    """The ring from which all of its copies come, so that the other vnodes follow that ring too."""
+    """The lineage of that worker's copies, if they all have the same.  It also wins for the vnodes
+    of which the worker has no copy."""
 
 
 def report(
@@ -44,7 +46,7 @@ def report(
     copy_states: Sequence[tuple[int, CopyState]],
     is_empty: bool = False,
 ) -> None:
-    """Store a worker's copy states, unless the ring was suspended again after it had read them."""
+    """Store a worker's copy states, unless a later suspension or survey has changed ``epoch``."""
     if sum(length for length, _ in copy_states) != len(draft.vnodes):
         raise BadRequest(f"a report must have a mark for each of the {len(draft.vnodes)} vnodes")
     if epoch == draft.epoch and draft.is_running(name, lease):
@@ -74,10 +76,12 @@ def may_need(draft: Draft, name: str) -> bool:
 def recover(draft: Draft, force: bool, prefer: str | None = None) -> None:
     """Give each suspended vnode to the worker that certainly has its data.
 
-    With ``force``, also decide the doubtful vnodes, and those whose owners lack their data.  The
-    worker ``prefer`` then wins wherever it has a served or found copy, even one that has lost.
-    Without it, a vnode for which two rings of this name compete stays suspended.
-    Nothing is decided until all previous leases have ended, and all running workers have reported.
+    With ``force``, also decide the unclear vnodes, and those whose owners lack their data.  The
+    worker ``prefer`` then wins wherever it has a served or found copy, even one that an earlier
+    recovery has rejected.  Without ``prefer``, a vnode with copies of two lineages stays suspended.
+
+    Nothing is decided until the previous cluster's leases have expired, and all running workers
+    have reported.
     """
     if force:
         _reopen_doubts(draft, prefer)
@@ -109,7 +113,7 @@ def recover(draft: Draft, force: bool, prefer: str | None = None) -> None:
 
 
 def set_aside_unheld(draft: Draft) -> list[int]:
-    """Return the suspended vnodes that no worker holds, and keep their other copies."""
+    """Return the suspended vnodes with no current held or found copy.  Keep their other copies."""
     reports = _decode_reports(draft)
     unheld = []
     for number in draft.suspended():
@@ -122,7 +126,7 @@ def set_aside_unheld(draft: Draft) -> list[int]:
 
 
 def _without_leftovers(copy_state: CopyState) -> CopyState:
-    """Ignore what another program has written after a drop, as a handoff would."""
+    """Ignore data found in a dropped vnode, which another program has probably left there."""
     return (
         replace(copy_state, found="")
         if (copy_state.kind, copy_state.found) == ("dropped", PROVISIONAL)
@@ -174,7 +178,7 @@ def end_survey(draft: Draft) -> None:
 
 
 def preview(draft: Draft, prefer: str | None) -> list[DoubtfulVnode]:
-    """Return what a forced recovery would do with each vnode that a plain one cannot resume."""
+    """Return what a forced recovery would do with each vnode that an unforced one cannot decide."""
     reports = _decode_reports(draft)
     for member, reported in reports.items():  # the recovery's own survey would list them
         keep_found(draft, member.slot, _found_ids(reported))
@@ -249,7 +253,7 @@ def _decode_reports(draft: Draft) -> dict[Member, list[CopyState]]:
 
 
 def _reopen_doubts(draft: Draft, prefer: str | None) -> None:
-    """Suspend the vnodes that have an owner, but that a forced recovery must decide again."""
+    """Suspend the vnodes whose owner lacks their data, or of which ``prefer`` has a kept copy."""
     for name in draft.processes:
         missing = [it for it in draft.state.missing(name) if draft.vnodes[it].order is None]
         draft.dispute(missing, f"the worker {name!r} lacks their data")
@@ -329,7 +333,7 @@ def _is_confirmed(member: Member, copy_states: CopyStates) -> bool:
 
 
 def _can_force(draft: Draft, copy_states: CopyStates) -> bool:
-    """Unless a held copy is reported, a worker that has not reported may have the only one."""
+    """Return whether a held copy is reported, or no worker that could have one is unreported."""
     is_complete = bool(copy_states) and len(copy_states) == len(draft.members)
     return is_complete or any(copy_state.kind == "held" for copy_state in copy_states.values())
 
@@ -348,9 +352,9 @@ def _has_lost(vnode: Vnode, member: Member, copy_state: CopyState) -> bool:
 def _is_contested(
     vnode: Vnode, copy_states: CopyStates, winner: Member, preference: Preference
 ) -> bool:
-    """Return whether another ring of this name has data that no operator has decided against.
+    """Return whether the vnode also has data of another lineage, which only an operator can reject.
 
-    Either ring can be the right one: a worker can bring the data of a lost cluster, or of staging.
+    Either can be the right one: a worker may bring the data of a lost cluster, or of a staging one.
     """
     best = copy_states[winner]
     chosen = lineage(best.generation)
@@ -403,7 +407,7 @@ def _rank_known(copy_state: CopyState, preference: Preference) -> tuple[int, ...
 
 
 def _rank_found(vnode: Vnode, member: Member, copy_state: CopyState) -> tuple[int, ...]:
-    """An earlier owner probably has only leftovers, or a backup from before the vnode moved."""
+    """Rank a found copy.  The last owner's is best, as others are probably stale."""
     return member.slot == vnode.last_owner, copy_state.kind != "dropped"
 
 
@@ -436,7 +440,7 @@ def _resume(draft: Draft, number: int, winner: Member, copy_states: CopyStates) 
 
 
 def _list_sender(draft: Draft, number: int, winner: CopyState, copy_states: CopyStates) -> None:
-    """List the copy from which the winner's came, because its sender may still have it."""
+    """List the copy of the worker that has sent the vnode to the winner, if it may still exist."""
     members = draft.members.values()
     sender = next((each for each in members if each.instance == winner.counterpart), None)
     if sender is None or winner.kind == "sent" or not winner.transfer:
@@ -450,7 +454,7 @@ def _list_sender(draft: Draft, number: int, winner: CopyState, copy_states: Copy
 
 
 def _keep_all(draft: Draft, number: int, copy_states: CopyStates, winner: Member | None) -> None:
-    """List every copy that may be the last as kept, even if its worker has not reported."""
+    """List as kept each copy that may have writes which no other has, even if it is unreported."""
     vnode = draft.vnodes[number]
     for copy in vnode.copies:
         draft.list_copy(number, replace(copy, status="kept", has_lost=True))
@@ -467,7 +471,7 @@ def _keep_all(draft: Draft, number: int, copy_states: CopyStates, winner: Member
 
 
 def _last_generation(draft: Draft, number: int, copy_states: CopyStates) -> int:
-    """Return the highest generation in use, so that the next one matches no copy state."""
+    """Return the vnode's highest known generation, so that the next one matches no old copy."""
     own = draft.vnodes[number].generation
     used = [
         each.generation for each in copy_states.values() if lineage(each.generation) == lineage(own)

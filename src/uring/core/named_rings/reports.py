@@ -1,4 +1,4 @@
-"""Reads what the workers of named rings report about stuck work, backups and requests."""
+"""Reads the workers' status reports: their stuck work, their backups and their request counts."""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -19,11 +19,11 @@ from uring.errors import UringError
 @define
 class Reports:
     texts: dict[str, list[str]] = Factory(lambda: defaultdict(list))
-    """The stuck work, by the subject of its report."""
+    """The descriptions of stuck work, by the worker or other subject that they are about."""
     folders: dict[str, ReportFolder] = Factory(dict)
-    """The workers' own reports, for each ring that has running workers."""
+    """The workers' status reports by the ring's name, for each ring that has running workers."""
     unchecked: str = ""
-    """Why ``texts`` may be incomplete."""
+    """Why ``texts`` may be incomplete, or "" if it is complete."""
 
     def of_worker(self, state: RingState, worker: str) -> WorkerReport | None:
         process = state.processes.get(worker)

@@ -30,7 +30,7 @@ from uring.errors import Conflict
 
 type Ranges = list[list[int]]
 FEW_ENTRIES = 500
-"""Rings that have more runs and workers than this in total are summarized in a thread."""
+"""With more workers and runs of identical vnodes than this, rings are summarized in a thread."""
 
 
 class ConflictSummary(TypedDict):
@@ -40,7 +40,7 @@ class ConflictSummary(TypedDict):
 
 class BackupSummary(TypedDict):
     id: str
-    """It is empty while the worker cannot use the backup."""
+    """The backup's ID, or "" while the worker cannot use the backup."""
     age: float | None
     """The age of the oldest vnode's backup in seconds, or None if one has no known backup."""
     interval: float
@@ -67,14 +67,14 @@ class WorkerSummary(TypedDict):
     target: int
     kept: Ranges
     replaced: Ranges
-    """The vnodes with files that a load has set aside, even if the worker is down."""
+    """The vnodes for which this worker has replaced files.  They are known even if it is down."""
     can_load: bool
     backup: BackupSummary | None
-    """None unless the worker is running, and reports a backup."""
+    """The state of its file backup, or None unless the worker is running, and reports one."""
     lacks_backup: bool
     """Whether the worker is running, and reports a ``FolderStorage`` without a backup."""
     routing: WorkerFigures | None
-    """None unless the worker is running, and reports the requests of a ``RingRouter``."""
+    """Its request figures, or None unless it is running, and belongs to a ``RingRouter``."""
 
 
 class Move(TypedDict):
@@ -93,20 +93,20 @@ class OrderSummary(TypedDict):
     rollback: bool
     state: Literal["loading", "waiting"]
     cause: str
-    """Why they are waiting."""
+    """Why the load cannot proceed, if ``state`` is "waiting"."""
     vnodes: int
     ranges: Ranges
 
 
 class Stuck(TypedDict):
-    """Why a worker makes no progress.  Its name and the text form a sentence."""
+    """Why a worker makes no progress.  ``text`` continues a sentence that begins with its name."""
 
     worker: str
     text: str
 
 
 class ForeignSummary(TypedDict):
-    """A directory that the ring has refused, because it last joined at ``endpoint``."""
+    """A directory that was refused because it last joined another cluster, at ``endpoint``."""
 
     worker: str
     id: str
@@ -136,7 +136,7 @@ class Summary(TypedDict):
     """Why ``stuck`` and the workers' backups may be incomplete."""
     routing: TotalFigures | None
     routing_unchecked: str
-    """Why some of the workers' reports may not have been read."""
+    """Why ``routing`` may leave out some workers, or "" if all their reports were read."""
     error: str
     findings: list[dict[str, Any]]
     notices: list[dict[str, Any]]
@@ -146,13 +146,12 @@ class CheckedRing(NamedTuple):
     summary: Summary
     findings: list[Finding]
     notices: list[Finding]
-    """Unlike the summary's notices, these leave out the notices about routing."""
+    """The notices for the node's log.  Unlike the summary's, they leave out those about routing."""
 
 
 async def read_summaries(
     engine: Engine, stale: bool = False, name: str | None = None
 ) -> list[Summary]:
-    """Return only the summaries from :func:`check_rings`."""
     return [each.summary for each in await check_rings(engine, stale, name)]
 
 

@@ -1,4 +1,4 @@
-"""Presents a named ring in the model of "mring", so that both share their plans and replies."""
+"""Converts a named ring to the model of the built-in ring "mring", to reuse its plans and views."""
 
 from array import array
 from typing import Any
@@ -10,7 +10,7 @@ from uring.core.recipes.rings.state import RingState
 
 
 def as_ring(state: RingState) -> Ring:
-    """Return a snapshot for reading.  A suspended vnode has neither an owner nor a target in it."""
+    """Return a read-only ``Ring`` for ``state``.  Its suspended vnodes have no owner or target."""
     members = [Node(it.name, it.slot, it.weight, is_worker=True) for it in state.members.values()]
     nodes = tuple(each for each in members if each.weight)
     leaving = tuple(each for each in members if not each.weight)
@@ -34,7 +34,7 @@ def as_ring(state: RingState) -> Ring:
 
 
 def vnode(state: RingState, number: int) -> dict[str, Any]:
-    """Return a vnode, with the ``value`` of its owner if that is running."""
+    """Describe a vnode for the API, with the ``value`` that its owner passed to ``join``."""
     found = views.vnode(as_ring(state), number)
     if state.vnodes[number].phase == "suspended":
         found["state"] = "suspended"

@@ -1,7 +1,7 @@
 """Recognizes the usual mistakes in a router's setup.
 
-Strangers can cause each of their signs.  So a mistake is only a notice in the worker's report, and
-never an error in the doctor or a health check.
+Any client can fake their symptoms.  So a mistake is only a notice in the worker's report, and never
+an error in ``uring doctor`` or a health check.
 """
 
 import math
@@ -16,11 +16,11 @@ KEYLESS_REQUESTS = 50
 KEYLESS_PATHS = 10
 COOKIELESS_FAILURES = 10
 COOKIELESS_SECONDS = 300.0
-"""How long after the last failure the clients still count as keeping no cookies."""
+"""How long the notice about missing cookies stays after the last such request has failed."""
 
 
 class Notices:
-    """A worker's current notices.  Each kind is logged only once for each of its culprits."""
+    """A worker's current notices.  Each is logged once for each piece of code or worker blamed."""
 
     def __init__(self, log: Log, subject: str) -> None:
         self.current: dict[NoticeKind, Notice] = {}
@@ -29,9 +29,10 @@ class Notices:
         self._logged: set[tuple[NoticeKind, str]] = set()
 
     def add(self, kind: NoticeKind, text: str, detail: str = "", culprit: str = "") -> None:
-        """Add or replace a notice.  Only the log gets ``detail``.
+        """Add or replace a notice.  ``detail`` goes only to the log, not into the report.
 
-        :param culprit: The code or the worker at fault.  A request must not be able to invent one.
+        :param culprit: The code or the worker at fault.  Each new value is logged and remembered,
+            so it must not come from a request.
         """
         self.current[kind] = Notice(kind, text)
         if (kind, culprit) not in self._logged:
@@ -44,7 +45,7 @@ class Notices:
 
 
 class PatternCheck:
-    """Notices a service that is in use, although ``key=`` has never matched."""
+    """Detects a wrong ``key=`` pattern: many requests succeed, but none has ever had a key."""
 
     def __init__(self, notices: Notices) -> None:
         self.has_had_key = False
@@ -75,7 +76,7 @@ class PatternCheck:
         self._notices.remove("pattern")
 
     def confirm(self) -> None:
-        """Add the notice, because no other worker has had a key either."""
+        """Add the notice about ``key=``.  The caller has checked that no worker has seen a key."""
         if self.is_suspicious:
             self._notices.add(
                 "pattern",

@@ -21,11 +21,14 @@ TICK_SECONDS = 0.1
 REVIEW_SECONDS = 0.5
 BLOCKED_SECONDS = 5.0
 NOTABLE_STALL_SECONDS = 1.0
-"""A shorter stall is no reason for a report, or an idle worker on a busy machine would write."""
+"""Shorter stalls cause no new report, or an idle worker on a busy machine would keep writing."""
 
 
 class Monitor:
-    """:param silent_peers: Returns the workers that accept connections, but do not answer."""
+    """Measures the event loop's stalls, and publishes the worker's report whenever it changes.
+
+    :param silent_peers: Returns the workers that accept connections, but do not answer.
+    """
 
     def __init__(
         self, context: Context, owners: Owners, silent_peers: Callable[[], Sequence[str]]
@@ -41,16 +44,16 @@ class Monitor:
         self._notable_stalls = 0
         self._ticked_at = runtime.seconds()
         self._blocker = ""
-        """The position of the code that has blocked the loop since that tick, if it is known."""
+        """The function, file and line that have blocked the loop since ``_ticked_at``, if known."""
         self._samples: deque[tuple[float, dict[Route, int]]] = deque()
         """The counts of requests over the last REPORT_SECONDS, for their rates."""
         self._report = RoutingReport(0)
         self._reported: object = None
-        """The figures of that report whose change is a reason for a new one."""
+        """The figures in the last report.  A new report is built only when they change."""
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        # Each loop has its own task, so that an outage looks like no stall.
+        # Separate tasks, so that waiting for the cluster is not mistaken for a stall.
         loops = self._watch_loop(), self._keep_reporting(), self._check_pattern()
         tasks = [self._runtime.spawn(each) for each in loops]
         try:
@@ -75,7 +78,7 @@ class Monitor:
             self._blocker = ""
 
     def _note_blocker(self, position: str) -> None:
-        """Runs in the watchdog's thread.  A loop that never returns could not log the warning."""
+        """Note the code that blocks the loop.  Runs in a thread, as the loop may never resume."""
         stall = self._runtime.seconds() - self._ticked_at
         # Handlers can block one after another, without a tick in between.
         if self._blocker not in ("", position) and stall >= BLOCKED_SECONDS:
@@ -138,7 +141,7 @@ class Monitor:
             await self._runtime.sleep(REVIEW_SECONDS)
 
     def _current_report(self) -> RoutingReport:
-        """Return the previous report, unless something other than time has changed."""
+        """Return the worker's report, which is rebuilt only when a count or a notice changes."""
         traffic = self.traffic
         traffic.recent.advance(self._runtime.seconds())
         requests = dict(traffic.requests)

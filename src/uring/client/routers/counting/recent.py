@@ -15,8 +15,8 @@ from uring.core.recipes.worker_reports import (
 PERIOD_SECONDS = 10.0
 KEYS_MAX = 512
 KEYS_KEPT = 64
-"""Strangers can invent any number of keys.  So a period with KEYS_MAX keys keeps only this many of
-the top ones.  A key with a noticeable share of the requests is always among those."""
+"""Clients can invent any number of keys.  So once a period has counted KEYS_MAX keys, it keeps only
+this many of the top ones.  A key with a noticeable share of the requests is always among those."""
 
 
 @define
@@ -32,19 +32,21 @@ class _Period:
 
 
 class Recent:
-    """Requests only append to two lists.  Evaluating those in batches costs much less."""
+    """The last minute's figures.  For speed, requests only append to ``calls`` and ``waits``."""
 
     def __init__(self, now: float) -> None:
         self.calls: list[str] = []
-        """The key of each call in this owner.  At the entries, a busy key could go unnoticed."""
+        """The key of each request that this worker has run as the owner.  Only the owner sees all
+        of a key's requests, so only it can tell that the key is busy."""
         self.waits: list[tuple[str, float]] = []
-        """The waits at this entry, which also sees the requests that no owner has taken."""
+        """The key of each request that this worker has received as the entry, and the seconds until
+        its response.  The entry also sees the requests that never reach an owner."""
         self.call_count = 0
-        """Rises whenever the busiest keys change."""
+        """The number of calls counted so far.  If it is unchanged, no key has become busier."""
         self._periods = deque([_Period(now)])
 
     def advance(self, now: float) -> None:
-        """Evaluate the lists, and forget the old figures.  Call this several times a second."""
+        """Count the new calls and waits, and drop old figures.  Call it several times a second."""
         self._collect()
         periods = self._periods
         if now >= periods[-1].began + PERIOD_SECONDS:
@@ -83,7 +85,7 @@ class Recent:
 
 
 def _shortened[N: (int, float)](ranking: list[tuple[str, N]]) -> tuple[tuple[str, N], ...]:
-    """Return plain strings, because msgspec does not encode a SecretKey."""
+    """Truncate the keys, and make them plain strings, which msgspec needs for a ``SecretKey``."""
     return tuple(
         (str(key) if len(key) <= KEY_LENGTH else key[: KEY_LENGTH - 1] + "…", figure)
         for key, figure in ranking

@@ -19,7 +19,7 @@ class Traffic:
         self._last_lost: dict[str, None] = {}
 
     def note_lost_session(self, key: str) -> None:
-        """Count a session once, although its client may send the old tag several times."""
+        """Count a session whose process is gone, once, however often its client comes back."""
         if key not in self._last_lost:
             self.lost_sessions += 1
             self._last_lost[key] = None
@@ -28,11 +28,11 @@ class Traffic:
 
 
 class Tally:
-    """Counts one routed request, as soon as its response begins, or else when it ends.
+    """Counts one request as soon as its response begins, or when it ends without one.
 
-    Before that, it could still get a 502.  Its end could be days later.
+    Any earlier, it could still fail with a 502. And a stream's end could be days later.
 
-    :param key: The key under which its wait is recorded, or None for a session.
+    :param key: The key under which its waiting time is recorded, or None for a session.
     """
 
     __slots__ = ("_key", "_traffic", "began", "is_counted", "local_route", "on_status", "route")
@@ -40,9 +40,9 @@ class Tally:
     def __init__(self, traffic: Traffic, key: str | None) -> None:
         self.began = traffic.seconds()
         self.route: Route = "failed"
-        """Where the request is now.  This default stays if it is cancelled before it is routed."""
+        """The route under which the request will be counted.  It stays "failed" if never routed."""
         self.local_route: Route = "local"
-        """Its route if it runs in this worker."""
+        """The value for :attr:`route` if the request turns out to run in this worker."""
         self.on_status: Callable[[int], None] | None = None
         """Called with the status of the application's response."""
         self.is_counted = False

@@ -11,9 +11,9 @@ LOOK_SECONDS = 1.0
 
 @contextmanager
 def watching(progress: Callable[[], object], on_blocked: Callable[[str], None]) -> Iterator[None]:
-    """Watch the current thread's loop, which keeps changing the value of ``progress()``.
+    """Watch the current thread's event loop, which must keep changing the value of ``progress()``.
 
-    While it does not, another thread calls ``on_blocked`` with the running coroutine's position.
+    While the value stands still, a thread calls ``on_blocked`` with the blocking code's location.
     """
     loop_thread = threading.get_ident()
     stopped = threading.Event()
@@ -33,7 +33,7 @@ def watching(progress: Callable[[], object], on_blocked: Callable[[str], None]) 
 
 
 def _position_in(thread: int) -> str:
-    """The innermost coroutine has made the blocking call.  Deeper frames are often a library's."""
+    """Return the location of a thread's innermost coroutine, which made the blocking call."""
     frame = sys._current_frames().get(thread)
     while frame is not None:
         code = frame.f_code
