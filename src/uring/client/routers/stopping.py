@@ -35,6 +35,7 @@ class Stopping:
         self._listeners = listeners or (endings.LISTENERS if is_only_owner else endings.SOCKETS)
         self._waits_for_server = is_only_owner
         self._has_lasting_uses = False
+        """With ``is_only_owner``, whether a task or a slow call delays the stop anyway."""
         self._abandoned_at = math.inf
         self._timer: Cancellable | None = None
 
@@ -79,11 +80,16 @@ class Stopping:
         now = self._runtime.seconds()
         keys = list(self._table.keys.values())
         if self._is_only_owner:
-            self.is_closed = self._review_group(keys, now) is not Phase.SERVING
+            phase = self._choose_phase(keys, now)
+            self._has_lasting_uses = (
+                not self.is_closed_for_good and self._phase_of_uses(keys, now) is Phase.SERVING
+            )
+            self._apply(phase, keys)
+            self.is_closed = phase is not Phase.SERVING
         else:
             self.is_closed = True
             for live in keys:
-                self._review_group([live], now)
+                self._apply(self._choose_phase([live], now), [live])
         if now < stop.interrupt_at:
             seconds = min(POLL_SECONDS, stop.interrupt_at - now)
             self._timer = self._runtime.call_later(seconds, self._review)
@@ -95,16 +101,19 @@ class Stopping:
         else:
             self._abandoned_at = min(self._abandoned_at, now)
 
-    def _review_group(self, keys: Collection[LiveKey], now: float) -> Phase:
-        """Open or close keys that do so together."""
+    def _choose_phase(self, keys: Collection[LiveKey], now: float) -> Phase:
+        """Return the phase for keys that open and close together."""
+        if self.is_closed_for_good:
+            return Phase.CLOSED
+        if self._waits_for_server:
+            return Phase.SERVING
+        return self._phase_of_uses(keys, now)
+
+    def _phase_of_uses(self, keys: Collection[LiveKey], now: float) -> Phase:
         uses = [use for live in keys for use in live.uses]
-        phase = Phase.CLOSED
-        self._has_lasting_uses = False
-        if not self.is_closed_for_good:
-            phase = endings.phase(uses, self._listeners, now, self._shared.options)
-            self._has_lasting_uses = phase is Phase.SERVING
-            if self._waits_for_server:
-                phase = Phase.SERVING
+        return endings.phase(uses, self._listeners, now, self._shared.options)
+
+    def _apply(self, phase: Phase, keys: Collection[LiveKey]) -> None:
         for live in keys:
             if phase is Phase.SERVING:
                 live.reopen("stop")
@@ -112,7 +121,6 @@ class Stopping:
                 live.close("stop")
             if phase is Phase.CLOSED:
                 live.interrupt_if(lambda use: use.kind in self._listeners)
-        return phase
 
     def _cancel_timer(self) -> None:
         if self._timer is not None:
