@@ -14,6 +14,12 @@ is_standard = sys.implementation.name == "cpython" and not sysconfig.get_config_
 sys.exit(not (is_standard and sys.version_info[:2] == (3, 14)))' >/dev/null 2>&1
 }
 
+python_from_uv() { # uv downloads it if necessary
+    local version
+    command -v uv >/dev/null && read -r version <"${BASH_SOURCE[0]%/*}/../.python-version" &&
+        uv run --no-project --python "$version" python -c 'import sys; print(sys.executable)'
+}
+
 find_python() {
     local candidate fallback=
     if [ -n "${PYTHON:-}" ] && is_usable "$PYTHON"; then
@@ -28,12 +34,13 @@ find_python() {
         fi
         fallback=${fallback:-$candidate}
     done
+    python_from_uv && return 0
     if [ -n "$fallback" ]; then
         echo "$fallback"
         return 0
     fi
     echo "uring needs Python 3.14 or newer with its venv module (Debian: apt install python3-venv);" >&2
-    echo "none was found on the PATH.  Set PYTHON to one that is elsewhere." >&2
+    echo "none was found on the PATH.  Install uv, which provides one, or set PYTHON to its path." >&2
     return 1
 }
 
@@ -54,16 +61,14 @@ missing_build_tools() { # python; prints a line for each one that compiling plyv
     fi
 }
 
-explain_failure() { # python
+can_install() { # python; otherwise says what is missing
     local missing=
     has_wheels "$1" || missing=$(missing_build_tools "$1")
-    if [ -z "$missing" ]; then
-        echo "The installation failed.  pip has printed the reason above."
-        return
-    fi
-    echo "The installation failed.  $("$1" --version) has no wheel of plyvel, and compiling it needs:"
+    [ -n "$missing" ] || return 0
+    echo "$("$1" --version) has no wheel of plyvel, and compiling it needs:"
     echo "  - ${missing//$'\n'/$'\n'  - }"
-    echo "Install what is listed, or CPython 3.14, which needs none of it.  Then try again."
+    echo "Install what is listed, or uv or CPython 3.14, which need none of it.  Then try again."
+    return 1
 }
 
 set_up() { # checkout extras-or-empty
@@ -74,15 +79,15 @@ set_up() { # checkout extras-or-empty
     if [ -x "$venv/bin/python" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$wanted $root" ]; then
         return 0
     fi
-    echo "Setting up $venv (once) ..." >&2
     if ! "$venv/bin/python" -c pass 2>/dev/null || ! ls "$venv"/.uring-* >/dev/null 2>&1 ||
         ! grep -qF " $root" "$venv"/.uring-*; then
-        python=$(find_python) || return 1
+        python=$(find_python) && can_install "$python" >&2 || return 1
         "$python" -m venv --clear "$venv" || return 1
     fi
+    echo "Setting up $venv (once) ..." >&2
     if ! "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile \
         --no-cache-dir --editable "$root${extras:+[$extras]}"; then
-        explain_failure "$venv/bin/python" >&2
+        echo "The installation failed.  pip has printed the reason above." >&2
         return 1
     fi
     # trial does not look for tests in the current directory.

@@ -61,6 +61,21 @@ class SetupScriptTests(SynchronousTestCase):
         self.assertEqual(self.call("find_python"), "python3.15\n")
 
     @slow
+    def test_uv_is_asked_for_the_checkouts_version_if_no_python_has_wheels(self):
+        self.add_python("python3", 15)
+        self.add_program("uv", 'while [ "$1" != --python ]; do shift; done; echo "/uv/$2/python"')
+        version = (SCRIPT.parents[1] / ".python-version").read_text().strip()
+        self.assertEqual(self.call("find_python"), f"/uv/{version}/python\n")
+        self.add_python("python3.14", 14)
+        self.assertEqual(self.call("find_python"), "python3.14\n")
+
+    @slow
+    def test_a_python_without_wheels_is_used_if_uv_fails(self):
+        self.add_python("python3", 15)
+        self.add_program("uv", "exit 2")
+        self.assertEqual(self.call("find_python"), "python3\n")
+
+    @slow
     def test_the_variable_python_overrides_the_preference(self):
         self.add_python("python3", 14)
         self.add_python("chosen", 15)
@@ -69,19 +84,31 @@ class SetupScriptTests(SynchronousTestCase):
     @slow
     def test_a_missing_compiler_is_named(self):
         self.add_python("python3", 15)
-        self.assertIn("  - a C++ compiler", self.call("explain_failure python3", CXX="c++"))
+        self.assertIn("  - a C++ compiler", self.call("can_install python3", CXX="c++"))
 
     @slow
     def test_missing_headers_are_named_without_blaming_the_compiler(self):
         self.add_python("python3", 15)
         self.add_program("c++", "exit 1")
-        message = self.call("explain_failure python3", CXX="c++")
+        message = self.call("can_install python3", CXX="c++")
         self.assertIn("  - LevelDB's headers", message)
         self.assertNotIn("compiler", message)
 
     def test_no_build_tools_are_demanded_for_a_python_with_wheels(self):
         self.add_python("python3", 14)
-        self.assertNotIn("compil", self.call("explain_failure python3", CXX="c++"))
+        self.assertEqual(self.call("can_install python3 && echo yes", CXX="c++"), "yes\n")
+
+    @slow
+    def test_without_a_compiler_only_the_advice_is_printed_and_nothing_is_created(self):
+        self.add_python("python3", 15)
+        for name in ("cat", "cksum"):
+            (self.programs / name).symlink_to(shutil.which(name))
+        for name in ("pyproject.toml", "bin/setup.sh", "src/uring/__init__.py"):
+            (self.programs / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.programs / name).touch()
+        said = self.call('set_up "$PATH" "" 2>&1 || echo failed', CXX="c++")
+        self.assertRegex(said, r"\APython \S+ has no wheel.*\n(  - .*\n)+Install .*\nfailed\n\Z")
+        self.assertFalse((self.programs / ".venv").exists())
 
 
 class PlainTrialTests(SynchronousTestCase):
