@@ -1,6 +1,5 @@
 """The gRPC methods of etcd's API that uring calls."""
 
-
 from attrs import frozen
 
 from uring.core.etcd_protocol import messages as m

@@ -1,8 +1,19 @@
-"""Writes to a socket without waiting for the next reactor iteration."""
+"""Writes to a socket in fewer reactor iterations than Twisted would need."""
 
 from typing import Any
 
 from twisted.internet.tcp import Connection
+from twisted.protocols.policies import ProtocolWrapper
+
+
+def set_buffer_size(transport: Any, size: int) -> None:
+    """Let each reactor iteration read or write ``size`` bytes, instead of 64 or 128 KiB.
+
+    A producer is paused only when more than that is waiting to be written.
+    """
+    while isinstance(transport, ProtocolWrapper):  # such as TLS
+        transport = transport.transport
+    transport.bufferSize = transport.SEND_LIMIT = size
 
 
 def unsent_bytes(transport: Any) -> int:

@@ -155,7 +155,7 @@ class HttpClient:
         headers: dict[bytes, bytes] = {}
         pieces: list[bytes] = []
         while True:
-            if connection.http.trailing_data == (b"", True) and not status:
+            if not status and connection.http.trailing_data == (b"", True):
                 raise h11.RemoteProtocolError("it was closed")  # h11 would name its own states
             event = connection.http.next_event()
             if event is h11.NEED_DATA:

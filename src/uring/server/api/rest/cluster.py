@@ -22,6 +22,10 @@ from uring.request_handlers.encoding.decode import decode
 from uring.server.api.authentication import certificate_name
 from uring.server.api.rest.base_routes import Routes, as_json, body, shielded
 from uring.server.api.rest.parameters import parse_id, parse_query
+from uring.utils.reactor.sockets import set_buffer_size
+
+BACKUP_BUFFER_BYTES = 4 << 20
+"""Room for several pieces, so that the next one is read while the previous one is being sent."""
 
 _log = Logger(namespace="uring.rest")
 
@@ -54,6 +58,7 @@ class BackupProducer:
         """Start streaming.  The Deferred fires when the whole backup has been written."""
         self._source.on_abort = self._abort
         self._request.notifyFinish().addBoth(lambda result: self.stopProducing())
+        set_buffer_size(self._request.channel.transport, BACKUP_BUFFER_BYTES)
         self._request.registerProducer(self, True)
         self.resumeProducing()
         return self._written
