@@ -5,14 +5,16 @@ from typing import Any
 
 from twisted.internet.endpoints import TCP4ClientEndpoint, TCP4ServerEndpoint
 from twisted.internet.protocol import Factory, Protocol
+from twisted.internet.testing import StringTransport
+from twisted.protocols.policies import WrappingFactory
 from twisted.protocols.tls import TLSMemoryBIOFactory
-from twisted.trial.unittest import TestCase
+from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from contrib.certificates import Authority
 from tests.support.http import RawClient
 from tests.support.waiting import TEST_SECONDS
 from uring.raft_node.peers.tls import ClientTls, Files
-from uring.utils.reactor.sockets import write_now
+from uring.utils.reactor.sockets import set_buffer_size, write_now
 
 WORD = b"a word in the clear"
 
@@ -75,3 +77,12 @@ class WriteNowTests(TestCase):
         """Data on a connection that has started TLS is encrypted."""
         self.patch(Speaker, "tls", self.tls())
         self.assertNotIn(WORD, await self.said(Factory.forProtocol(Speaker)))
+
+
+class BufferSizeTests(SynchronousTestCase):
+    def test_the_size_reaches_the_socket_through_a_wrapper_such_as_tls(self):
+        wrapper = WrappingFactory(Factory.forProtocol(Protocol)).buildProtocol(None)
+        socket = StringTransport()
+        wrapper.makeConnection(socket)
+        set_buffer_size(wrapper, 1 << 20)
+        self.assertEqual((socket.bufferSize, socket.SEND_LIMIT), (1 << 20, 1 << 20))
