@@ -32,7 +32,7 @@ from uring.client.ring_files.folders.pieces import (
 )
 
 RECHECK_SECONDS = 0.25
-"""How often a dump looks for changes, so that a futile one ends early."""
+"""How often a dump checks whether the files have changed, so that it can fail early."""
 _PAUSE_FACTOR = 20
 
 

@@ -47,7 +47,7 @@ def has_folder(folder: str) -> bool:
 
 
 def is_incidental(name: str) -> bool:
-    """Return whether an entry is hidden, or belongs to a new volume."""
+    """Return whether a name does not count as content: a hidden file, or ``lost+found``."""
     return name.startswith(".") or name == "lost+found"
 
 
@@ -131,7 +131,7 @@ def version_of(status: os.stat_result) -> tuple[int, ...]:
 def find_change(
     before: dict[str, os.stat_result], after: dict[str, os.stat_result]
 ) -> tuple[str, str] | None:
-    """Return a path and what has happened to it.  A file takes precedence over its folder."""
+    """Return a path that differs between two listings, and how, or None.  It prefers a file."""
     if appeared := after.keys() - before.keys():
         return max(appeared), "appeared"
     for path, status in reversed(before.items()):
@@ -153,7 +153,7 @@ def wait_for_next_tick(statuses: Iterable[os.stat_result]) -> None:
 
 
 class Snapshot:
-    """The status of everything in a folder.  The checks raise FilesInUse."""
+    """The status of everything in a folder, for noticing changes.  The checks raise FilesInUse."""
 
     def __init__(self, folder: str) -> None:
         self.folder = folder
@@ -229,7 +229,7 @@ def _opened(files: Mapping[str, os.stat_result]) -> Iterator[str]:
 
 
 def _mapped(files: Mapping[str, os.stat_result]) -> Iterator[str]:
-    """Find the mappings whose descriptor was closed.  Python's ``mmap`` keeps one by default."""
+    """Yield the ``files`` that are mapped for writing, even if their descriptor was closed."""
     return (path for path in mapped_paths() if path in files)
 
 

@@ -1,9 +1,7 @@
-"""Stores the pieces of incoming vnodes, and publishes each vnode once it is complete and verified.
+"""Receives a moving vnode's pieces, and puts its files in place once all are there and verified.
 
-A piece's header says how large the vnode is, and whether the piece is the last.
-
-The files are read back as the sender's manifest arrives.  That follows the last write, because a
-misplaced write can damage a range that was right before.
+A dump ends with the sender's checksums.  The files are read back and compared with those only after
+the last write, because a misplaced write could damage a range that was already verified.
 """
 
 import errno
@@ -122,7 +120,7 @@ class Loader:
 
 
 def _checked_header(piece: bytes, parts: list[Part]) -> Header:
-    """Refuse damage that makes a piece unsafe to write, or would turn the verification off."""
+    """Return a piece's header.  Raises DamagedCopy if it is unsafe to write or to trust."""
     first = parts[0]
     for part in parts:
         if len(part.data) >= len(piece):  # reading such a view could crash the process
@@ -156,11 +154,11 @@ class Staging:
     def __init__(self, root: str, vnode: int) -> None:
         self._folder = os.path.join(root, f"{INCOMING_PREFIX}{vnode}")
         self._index = os.path.join(self._folder, "index")
-        """The mode and the real name of each complete entry, followed by a zero byte."""
+        """A file that lists the mode and real name of each file or subfolder that has arrived."""
         self._manifest = os.path.join(self._folder, "manifest")
-        """The same for each entry that the sender's checks have named."""
+        """A file that lists the mode and name of each file or subfolder that the sender has."""
         self._pages = Path(self._folder, "pages")
-        """One byte for each page of the manifest that was verified since the last write."""
+        """A file whose length counts the pages of checksums verified since the last write."""
 
     def begin(self) -> None:
         self.remove()
@@ -178,7 +176,7 @@ class Staging:
         writer.write_files([self._path_of(part.path) for part in parts])
 
     def verify_page(self, page: Page) -> None:
-        """Read files back, and make sure that no page was skipped.  Raises DamagedCopy."""
+        """Verify the files against the sender's next page of checksums.  Raises DamagedCopy."""
         for check in page.checks:
             if not stat.S_ISDIR(check.mode):
                 verify_file(self._path_of(check.path), check)
@@ -189,7 +187,7 @@ class Staging:
             pages.write(b".")
 
     def verify_names(self) -> None:
-        """Raise DamagedCopy unless the complete entries are exactly those of the manifest."""
+        """Raise DamagedCopy unless exactly the files that the sender has listed have arrived."""
         expected = _read_modes(self._manifest).items()
         found = _read_modes(self._index).items()
         if missing := expected - found:
@@ -220,7 +218,7 @@ class Staging:
         self.remove()
         finish_subfolders(folders)
         for path in subfolders:
-            with suppress(FileNotFoundError):  # a sidecar may already have reset its metadata
+            with suppress(FileNotFoundError):  # Litestream may have removed its metadata
                 sync_directory(path)
         sync_directory(folder)
         sync_directory(os.path.dirname(folder))
@@ -248,7 +246,7 @@ def _read_modes(path: str) -> dict[bytes, int]:
 def _remove_database(path: str) -> None:
     """Remove all files of a database that is about to be replaced.
 
-    A sidecar may have recreated them since the drop, and a stale log would corrupt the new one.
+    A tool such as Litestream may have recreated them, and an old log would corrupt the new one.
     """
     for suffix in ("", *SQLITE_SUFFIXES):
         if is_file(path + suffix):
@@ -265,7 +263,7 @@ def _remove_database(path: str) -> None:
 SYNC_BYTES = 16 << 20
 """A large file is synced at such intervals, so that no single sync takes long."""
 _MISPLACED = (errno.ENOENT, errno.EINVAL, errno.EFBIG)
-"""The errors for a part whose file has no beginning, or whose offset is impossible."""
+"""The errors from writing a range of a file that was never created, or at an impossible offset."""
 
 
 def create_subfolder(path: str, mode: int) -> None:
@@ -277,7 +275,7 @@ def create_subfolder(path: str, mode: int) -> None:
 def finish_subfolders(modes: Mapping[str, int]) -> None:
     """Give filled folders their modes, deepest first.  The caller must sync them."""
     for path in sorted(modes, reverse=True):
-        with suppress(FileNotFoundError):  # a sidecar may already have reset its metadata
+        with suppress(FileNotFoundError):  # Litestream may have removed its metadata
             _set_folder_mode(path, modes[path] | stat.S_IRUSR | stat.S_IXUSR)
 
 
@@ -303,7 +301,7 @@ class PieceWriter:
         self.entries = sum(part.is_last for part in parts)
 
     def write_files(self, paths: Sequence[str]) -> None:
-        """Write each part of a file to its path, and sync the files that are complete."""
+        """Write the piece's ranges to these paths, and sync each file that is now whole."""
         complete = []
         for path, part in zip(paths, self.parts, strict=True):
             if not stat.S_ISDIR(part.mode):
@@ -319,7 +317,7 @@ class PieceWriter:
 
 @contextmanager
 def _naming_errors(part: Part) -> Iterator[None]:
-    """Name the real file, because a staged file's name means nothing to the user."""
+    """Report a misplaced write under the file's real name, instead of its temporary one."""
     try:
         yield
     except OSError as error:

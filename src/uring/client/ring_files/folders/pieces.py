@@ -1,11 +1,11 @@
 """The format in which files travel between workers, and the checks that they have arrived intact.
 
-A piece is a list of parts in MessagePack, and has at least one.  Every file has a part at offset 0,
-which creates it, and a final hole ends with one zero byte.
+A piece is a MessagePack list of one or more *parts*, each a subfolder or a range of a file.  Every
+file has a part at offset 0, which creates it.  If it ends with a hole, one zero byte marks its end.
 
-A dump ends with a manifest.  Its first page is in the last piece with data, and each further page
-needs a piece of its own.  Those pieces are padded: the last file or subfolder stays unfinished
-until the last page, and each page repeats its final byte.
+A dump ends with a list of its files and their checksums, which the code calls its manifest.  That
+is sent in *pages*: the first in the last piece with data, and each further one in its own piece.  A
+piece needs a part, so those repeat the last file's final byte, and only the last marks it as whole.
 """
 
 import os
@@ -30,7 +30,7 @@ type _Count = Annotated[int, msgspec.Meta(ge=0)]
 
 
 class Check(msgspec.Struct, array_like=True, gc=False):
-    """A subfolder that must exist, or what a range of a file must contain."""
+    """What the receiver verifies: that a subfolder exists, or what a range of a file contains."""
 
     path: bytes
     mode: int
@@ -43,38 +43,38 @@ class Check(msgspec.Struct, array_like=True, gc=False):
 
 
 class Page(msgspec.Struct, array_like=True):
-    """A section of the manifest, which the receiver verifies in one step."""
+    """A batch of the checksums that end a dump, which the receiver verifies in one step."""
 
     number: _Count
     checks: list[Check]
 
 
 class Header(msgspec.Struct, array_like=True):
-    """A piece's place in its dump, and the totals of that dump."""
+    """Says whether a piece is the first or last of its dump, and how large the whole dump is."""
 
     is_first: bool
     is_last: bool
     size: _Count
     """The disk space that the vnode needs."""
     entries: _Count
-    """The number of its files and subfolders."""
+    """The number of the vnode's files and subfolders."""
     page: Page | None = None
     mode: int | None = None
     """The mode of the vnode's own folder."""
 
 
 class Part(msgspec.Struct, array_like=True):
-    """A subfolder, or a range of a file."""
+    """One item of a piece: a subfolder, or a range of a file."""
 
     path: bytes
     mode: int
     modified_ns: int
     offset: _Count = 0
     data: memoryview = memoryview(b"")
-    """Unlike bytes, a view is decoded without a copy."""
+    """The range's content.  Unlike bytes, a view is decoded without a copy."""
     is_last: bool = True
     header: Header | None = None
-    """Only a piece's first part has one."""
+    """The piece's header.  Only the first part of a piece has it."""
 
 
 _DECODER = msgspec.msgpack.Decoder(Annotated[list[Part], msgspec.Meta(min_length=1)])
@@ -94,7 +94,7 @@ def decode(piece: bytes) -> list[Part]:
 
 
 def add_manifest(header: Header, parts: list[Part], pages: list[list[Check]]) -> Iterator[bytes]:
-    """Yield the pieces that end a dump, one for each page.  The first one has ``parts``."""
+    """Yield a dump's last pieces, one for each page of checksums.  The first also has ``parts``."""
     replace = msgspec.structs.replace
     *others, last = parts
     for number, checks in enumerate(pages):
@@ -107,14 +107,14 @@ def add_manifest(header: Header, parts: list[Part], pages: list[list[Check]]) ->
 
 
 def remove_padding(parts: list[Part], page: Page | None) -> list[Part]:
-    """Undo the padding of :func:`add_manifest`."""
+    """Drop the filler part that a piece has if it only carries a page of checksums."""
     if page is None:
         return parts
     return [] if page.number else [*parts[:-1], msgspec.structs.replace(parts[-1], is_last=True)]
 
 
 def path_within(folder: str, name: bytes) -> str:
-    """Return the path of a part.  Raises ValueError if that is outside ``folder``."""
+    """Return the path of ``name`` in ``folder``.  Raises ValueError if it would be outside."""
     path = os.path.join(folder, os.fsdecode(name))
     is_plain = not {b"", b".", b".."} & {*name.split(b"/")} and b"\0" not in name
     if not is_plain or os.path.realpath(path) != path:
@@ -142,13 +142,13 @@ except ImportError:  # uring-client gets the same checksums, only more slowly
 
 BATCH_BYTES = 16 << 20
 CHECKS_MAX = 200
-"""The limits of one piece's checks, so that no piece takes long to load."""
+"""With ``BATCH_BYTES``, limits what one piece makes the receiver verify, so that it is quick."""
 ZEROS_BYTES_MAX = 16 << 20
-"""How much of a hole is read if it is reported as data, as by a system that cannot find holes."""
+"""How much of a hole the receiver reads to verify it, if its file system cannot find holes."""
 _ZEROS_SPEEDUP = 16
-"""Roughly how much faster a hole is read than data on a disk."""
+"""Roughly how many times faster a hole is read than data, to estimate the time to verify it."""
 _READ_BYTES = 256 << 10
-"""Little enough to stay in the CPU's cache until its checksum is computed."""
+"""The size of each read, which is small enough to stay in the CPU's cache for its checksum."""
 
 
 def damaged(name: bytes, fault: str) -> DamagedCopy:
@@ -159,7 +159,7 @@ def damaged(name: bytes, fault: str) -> DamagedCopy:
 
 
 def describe(snapshot: Snapshot, path: str) -> Iterator[Check]:
-    """Yield the check of a subfolder, or checks that cover every byte of a file."""
+    """Yield what the receiver must verify: a subfolder's name, or checksums for a whole file."""
     name = os.fsencode(os.path.relpath(path, snapshot.folder))
     status = snapshot.entries[path]
     size = status.st_size
@@ -180,7 +180,7 @@ def describe(snapshot: Snapshot, path: str) -> Iterator[Check]:
 
 
 def split_checks(checks: Iterable[Check]) -> Iterator[list[Check]]:
-    """Yield the checks for each piece."""
+    """Divide the checksums into batches that the receiver can verify quickly, one per piece."""
     batch: list[Check] = []
     cost = 0
     for check in checks:

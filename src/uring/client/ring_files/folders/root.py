@@ -1,7 +1,7 @@
 """The folder that contains the vnodes' folders, and the checks that it is the right one.
 
 A wrong root looks like a valid one, and a worker would serve and back up its files.  So the root
-has a record of its worker, its ring's size and its directory, which a starting worker must match.
+has a *record*, a file that names its worker, ring size and directory.  A worker must match it.
 A running worker also holds its root open, to notice if that is replaced.
 """
 
@@ -43,7 +43,7 @@ RESTORED_NAME = ".restored.json"
 
 class Restored(Stored, frozen=True):
     activity: str | None = None
-    """Identifies the last progress that the backup had at that time."""
+    """A hash of the backup's progress records at the restore, to tell if it was written since."""
     size: int = 0
     """The size of the ring that the files are divided for.  0 if that was not recorded."""
     vnodes: tuple[int, ...] = ()
@@ -65,7 +65,7 @@ _SEQUENCE_NAME = re.compile(r"backup-sequence-.*\.json(\.tmp)?")
 
 
 def sequence_path(root: str, backup_id: str) -> str:
-    """The file is not hidden, so that a shell's ``*`` copies and deletes it with the vnodes."""
+    """Return the sequence number's file.  It is not hidden, so ``cp *`` copies it with vnodes."""
     return os.path.join(root, f"backup-sequence-{quote(backup_id, safe='')}.json")
 
 
@@ -74,7 +74,7 @@ def is_sequence_name(name: str) -> bool:
 
 
 def forget_sequences(root: str) -> None:
-    """Call it only for a root without vnodes, which cannot be an outdated copy of any."""
+    """Delete a root's sequence numbers.  That is safe only if it has no vnodes left."""
     for name in filter(is_sequence_name, os.listdir(root)):
         Path(root, name).unlink(missing_ok=True)
 
@@ -83,9 +83,9 @@ class _Record(Stored, frozen=True):
     ring: str
     worker: str
     size: int = 0
-    """The size of the ring, once the worker has joined one with ``hold``."""
+    """The ring's number of vnodes, or 0 until the worker has joined a ring with ``hold``."""
     instance: str = ""
-    """The ID of the directory with which it has done so last."""
+    """The ID of the worker's directory at its last join, which pairs it with this root."""
 
 
 class Root:
@@ -96,7 +96,8 @@ class Root:
         self._record = os.path.join(path, RECORD_NAME)
         self._link: StorageLink | None = None
         self._possible_links: list[StorageLink] = []
-        """The workers that were running when the root last existed, and may use a wrapper."""
+        """The running workers that may use this root through a wrapper, as of when it last
+        existed."""
 
     def folder(self, vnode: int) -> str:
         return os.path.join(self.path, str(check_number("vnode", vnode, 0, SIZE_MAX - 1)))
@@ -107,7 +108,7 @@ class Root:
         return any(has_files(str(each)) for each in folders)
 
     def create(self) -> None:
-        """Create the root, unless it was lost."""
+        """Create the root if it is new.  Raises StorageRefused if it existed and has vanished."""
         self.check()
         if not is_dir(self.path):
             create_directory(self.path)
@@ -122,7 +123,7 @@ class Root:
         sync_directory(self.path)
 
     def check(self) -> None:
-        """Raise StorageRefused if the root was lost, or if a wrapper prevents its backup."""
+        """Raise StorageRefused if the root was lost, or if a wrapper class hides its ``backup``."""
         if self._link is None:
             self._check_without_record()
         elif self._link.is_open:
@@ -240,7 +241,7 @@ class Root:
         return True
 
     def _is_used(self, binding: Binding) -> bool:
-        """A new volume is not used, although it has entries such as lost+found."""
+        """Return whether a worker has used this root, as opposed to a new, empty volume."""
         if is_dir(self.path) and self._has_vnodes():
             return True
         if not exists(self._record):
@@ -263,7 +264,7 @@ class Root:
 
     @contextmanager
     def _staging(self, record: _Record) -> Iterator[str]:
-        """Yield a temporary file with the record, and sync the name that the block gives it."""
+        """Yield a temporary file with the record for the block to rename.  Then sync the root."""
         descriptor, temporary = tempfile.mkstemp(dir=self.path)
         try:
             with open(descriptor, "w", encoding="utf-8") as file:
@@ -277,7 +278,7 @@ class Root:
 
 
 def _is_vnode_folder(path: Path) -> bool:
-    """Ignore a folder with only Litestream's metadata, which Litestream recreates after a loss."""
+    """Return whether a path is a vnode's folder, with more than Litestream's metadata in it."""
     if not path.name.isdecimal():
         return False
     names = os.listdir(path) if is_dir(path) else []
@@ -297,11 +298,11 @@ _GONE = (errno.ENOENT, errno.ENOTDIR, errno.ESTALE)
 
 
 class OpenRoot:
-    """All methods block.
+    """Holds the root open, to notice if its path leads to another folder.  All methods block.
 
     :param record: The file without which the root counts as lost.
-    :param alias: The root's path with its symbolic links, which a deployment may point at a release
-        with a root of its own.  So only a copy of this root counts there.
+    :param alias: The root's path with its symbolic links unresolved.  A deployment may point it at
+        another root, so it counts as replaced only if it leads to a copy of this one.
     """
 
     def __init__(self, record: str, alias: str, binding: Binding) -> None:
@@ -318,7 +319,7 @@ class OpenRoot:
         os.close(self._descriptor)
 
     def is_replaced(self) -> bool:
-        """This stays true if the original returns, because writes may have gone to both."""
+        """Return whether the root was replaced at any time, even if the original is back now."""
         self._replaced = self._replaced or self._find_replaced()
         return bool(self._replaced)
 
@@ -340,7 +341,7 @@ class OpenRoot:
             return error.errno in _GONE
 
     def mark(self) -> str:
-        """Leave a marker if the root was replaced, and return the text of its report, or ""."""
+        """If the root was replaced, put a marker file in the new one, and return an error text."""
         if not self.is_replaced():
             return ""
         path = self._replaced
@@ -366,7 +367,7 @@ class OpenRoot:
 
 
 def require_original(root: str, binding: Binding, backup: str | None) -> None:
-    """Raise Conflict if the root has taken the place of a running worker's."""
+    """Raise Conflict if a marker file says that this root has replaced one that was in use."""
     marker = os.path.join(root, MARKER_NAME)
     if not exists(marker):
         return

@@ -18,7 +18,7 @@ class NoSpace(StorageRefused):
 
 
 class Reservation:
-    """The space and the inodes that an incoming vnode has used, and those that it needs in all."""
+    """The disk space and the inodes that an incoming vnode needs, and how much it has used."""
 
     def __init__(self, root: str, is_exact: bool) -> None:
         self.size = 0
@@ -71,7 +71,7 @@ class Reservation:
 
 
 def add_cache(folder: str) -> None:
-    """Let this process's reservations delete the files in a folder if they need the space."""
+    """Register a folder whose files may be deleted when an incoming vnode needs the space."""
     _caches.add(folder)
 
 

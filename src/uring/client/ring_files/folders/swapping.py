@@ -37,19 +37,19 @@ from uring.utils.system.durable_files import create_directory, sync_directory, w
 from uring.utils.system.file_checks import exists, is_dir
 
 PREFETCHED_NAME = f"{INCOMING_PREFIX}prefetched"
-"""The folder in the root for downloads whose turn has not come yet."""
+"""The folder in the root for vnodes that are downloaded ahead of their swap."""
 _BEGUN_PREFIX = ".swapping-"
 _REPLACED_FOLDER = re.compile(r"([0-9]{1,5})-[0-9]{8}T[0-9]{6}Z-[0-9a-f]{8}")
 
 
 class SetAside(NamedTuple):
     folder: str = ""
-    """The name of the folder in ``.replaced``."""
+    """The subfolder of the root's ``.replaced`` that has the replaced files."""
     files: Sequence[str] = ()
 
 
 def finish_swaps(root: str) -> list[int]:
-    """Return the vnodes whose swap still fails.  They lack some files, and must stay closed."""
+    """Finish the swaps that a crash has interrupted.  Return the vnodes for which that fails."""
     unfinished = []
     names = os.listdir(root) if is_dir(root) else []  # glob() would hide a failed listing
     for name in sorted(each for each in names if each.startswith(_BEGUN_PREFIX)):
@@ -91,7 +91,7 @@ class Swap:
         token: int = 0,
         check_unlocked: Callable[[Sequence[str]], None] = lambda files: None,
     ) -> SetAside:
-        """Return what the order with this token sets aside.  Raises LoadRefused or FilesInUse."""
+        """Store the plan, and return what it will set aside.  Raises LoadRefused or FilesInUse."""
         if not has_folder(str(self._live)):
             self.new_files.rename(self._live)
             return SetAside()
@@ -117,7 +117,7 @@ class Swap:
         )
 
     def _find_set_aside(self, tag: str) -> SetAside | None:
-        """After a crash, an order is carried out again, which only replaces the backup's files."""
+        """Return the files that the same order has set aside before a crash, if any."""
         folders = (self._root / REPLACED_NAME).glob(f"{self._live.name}-*Z-{tag}??")
         if (folder := min(folders, default=None)) is None:
             return None
@@ -125,7 +125,7 @@ class Swap:
         return SetAside(folder.name, sorted(str(each.relative_to(folder)) for each in files))
 
     def finish(self) -> None:
-        """Raises LoadRefused if the swap was cancelled.  After an OSError, call it again."""
+        """Move the files.  Raises LoadRefused if the swap is undone.  After an OSError, retry."""
         sync_directory(self._root)
         if exists(self.new_files):  # an earlier call has failed just after the cancellation
             raise LoadRefused("the current files cannot be set aside; check the worker's disk")
@@ -190,7 +190,7 @@ def _refusal(error: OSError) -> LoadRefused:
 
 
 def _remove_if_empty(folder: Path) -> None:
-    """An operator need not look at empty folders."""
+    """Remove a set-aside folder that has no files, so that no operator has to inspect it."""
     with suppress(OSError):
         if not has_files(str(folder)):
             remove_folder(str(folder))
@@ -218,7 +218,7 @@ def _merge(source: Path, target: Path) -> None:
 
 
 def _move(source: Path, target: Path) -> None:
-    """Moving a folder also changes it, because its entry ``..`` gets another target."""
+    """Rename a path, after making the folders writable that the rename needs to change."""
     for path in source.parent, source, target.parent:
         mode = path.lstat().st_mode
         if stat.S_ISDIR(mode) and not may(path, os.W_OK):
@@ -233,17 +233,17 @@ def _move(source: Path, target: Path) -> None:
 
 class SwapPlan(NamedTuple):
     names: list[str]
-    """The files and folders that must leave, without the contents of those folders."""
+    """The files and folders to set aside, without the contents of those folders."""
     files: list[str]
-    """All files that leave."""
+    """All files that are set aside, including those inside folders."""
     modes: dict[str, int]
-    """The modes that some folders get at the end.  The vnode's own folder is ""."""
+    """The permissions to give folders after the swap, by path.  The vnode's own folder is ""."""
     old_modes: dict[str, int]
     """The modes that read-only folders get back if the swap is cancelled."""
 
 
 class _Listing:
-    """Follows no link, and enters no folder that the backup excludes."""
+    """Lists a folder's content, without following links or entering excluded folders."""
 
     def __init__(self, folder: Path, groups: Patterns) -> None:
         self.folder = folder
@@ -295,7 +295,7 @@ class _Listing:
 
 
 def plan_swap(folder: Path, new_files: Path, selection: Selection, keeps_sets: bool) -> SwapPlan:
-    """Change nothing.  Raises LoadRefused or FilesInUse."""
+    """Decide what a swap moves, without changing anything.  Raises LoadRefused or FilesInUse."""
     live = _Listing(folder, selection.groups)
     new = _Listing(new_files, Patterns())
     _check_selection(live, new.tree, selection, keeps_sets)
@@ -347,7 +347,7 @@ def _check_selection(live: _Listing, new: Tree, selection: Selection, keeps_sets
 
 
 def _check_changeable(live: _Listing, path: str, device: int) -> None:
-    """Refuse a folder that could not take a file, or its new mode."""
+    """Raise LoadRefused if a swap could not move a file into this folder, or set its mode."""
     status = live.statuses[path]
     folder = live.folder / path
     where = shown(str(folder))
@@ -360,7 +360,7 @@ def _check_changeable(live: _Listing, path: str, device: int) -> None:
 
 
 def _is_immutable(path: Path, status: os.stat_result) -> bool:
-    """``access`` would miss the flag append-only, and any flag of a read-only file."""
+    """Return whether a flag forbids changes.  ``os.access`` misses some, such as append-only."""
     try:
         os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns))
     except OSError as error:
@@ -383,7 +383,7 @@ def _check_closed(live: _Listing, files: list[str]) -> None:
 def _final_modes(
     live: _Listing, new: _Listing, selection: Selection, staying: set[str], changed: set[str]
 ) -> dict[str, int]:
-    """Return the modes that the swap must suspend, and those of selected folders that stay."""
+    """Return the folders' modes to set after a swap: read-only ones, and those from the backup."""
     modes = live.read_only_modes(changed) | new.read_only_modes(new.tree.folders - staying)
     for path in new.tree.folders & staying:
         mode = live.mode_of(path) & ~0o777 | new.mode_of(path) & 0o777

@@ -3,7 +3,7 @@
 The program keeps writing meanwhile, so each kind of file needs its own way to a consistent copy:
 
 - The *set* has all ordinary files.  A mix of old and new ones would corrupt a store such as
-  LevelDB, so they count only if none of them appears, changes or vanishes between two listings.
+  LevelDB, so they are stored only if none appears, changes or vanishes between two listings.
 - Each SQLite *database* is copied on its own, and checked for damage.
 - Each *independent* file, as named by ``backup_independent``, is copied on its own.  A database
   may refer to it, so that happens both before and after the databases.
@@ -95,7 +95,8 @@ class Capture:
         self._adopted_at = adopted_at
         is_same_owner = previous is not None and _continues(previous, request)
         self.replaces_other_disk = False
-        """Whether the vnode has not moved, and yet another disk has made its previous manifest."""
+        """Whether the previous manifest has the same worker and token, but came from another
+        disk."""
         if previous is not None and is_same_owner:
             self.replaces_other_disk = previous.adopted_at not in (0, adopted_at)
         self._is_same_tenure = is_same_owner and not self.replaces_other_disk
@@ -117,11 +118,11 @@ class Capture:
         entries = {} if self._writer.previous is None else self._writer.previous.entries
         if self._is_same_tenure:
             return entries
-        # The status of another tenure's file proves nothing.
+        # Another tenure's files can be on another disk, where an equal status proves nothing.
         return {name: replace(entry, status="") for name, entry in entries.items()}
 
     def _check_folder(self) -> None:
-        """Nothing deletes the folder of a served vnode, except the loss of the worker's data."""
+        """Raise BackupError if the vnode's folder has vanished, rather than back it up as empty."""
         if not has_folder(self._folder) and self._is_same_tenure and self._contents.previous:
             raise BackupError(
                 f"its folder {shown(self._folder)} has vanished; restore it, or if you have "
@@ -162,7 +163,7 @@ class Capture:
         if (renewed := self._databases.renewed) and manifest.entries == previous.entries | renewed:
             manifest = replace(manifest, is_renewal=True)
         # New damage ends the tenure, so that every release's pruning keeps the state before it.
-        # So does a root's first number, because a snapshot from before it looks the same.
+        # So does a root's first sequence number, because the root could be an old snapshot.
         is_in_doubt = self._databases.has_new_damage or previous.adopted_at != self._adopted_at
         if self._is_same_tenure and not is_in_doubt:
             return replace(
@@ -181,7 +182,7 @@ class Capture:
 
 
 def _continues(previous: Manifest, request: Stage) -> bool:
-    """Return whether the pass belongs to that manifest's tenure, which a restart does not end."""
+    """Return whether the pass is in the same tenure as ``previous``.  A restart does not end it."""
     if request.began_empty and previous.files:
         return False
     owner = request.owner
@@ -195,12 +196,15 @@ _GONE = (FileNotFoundError, NotADirectoryError)
 
 
 def status_text(status: os.stat_result) -> str:
-    # A stored status with spaces never matches.  Such a copy is unchecked, and can lack its log.
+    # Old backups separate these with spaces.  They must not match, as such a copy can lack its log.
     return ":".join(map(str, version_of(status)))
 
 
 class Listing:
-    """The entries of ``known`` spare the opening of the files that have not changed since."""
+    """Lists a vnode's set or its independent files, and tells databases from other files.
+
+    A file is opened for that only if it differs from its entry in ``known``.
+    """
 
     def __init__(
         self,
@@ -213,11 +217,11 @@ class Listing:
         self.time = time.time()
         self.databases: set[str] = set()
         self.files: dict[str, os.stat_result] = {}
-        """The other regular files, without sidecars."""
+        """The status of each regular file that is neither a database nor a sidecar."""
         self.folders: dict[str, os.stat_result] = {}
         self.unsupported: list[str] = []
         self.unreadable: dict[str, OSError] = {}
-        """The names whose status or content cannot be listed."""
+        """The error for each file or folder on which ``lstat`` or ``scandir`` has failed."""
         self._known = known
         self._group = group
         self._group_of = group_of
@@ -234,7 +238,7 @@ class Listing:
                 self.unreadable[name] = error
 
     def find_change(self, later: Listing) -> tuple[str, str] | None:
-        """Return one of the other files, and what has happened to it since this listing."""
+        """Return one of ``files`` that differs in the ``later`` listing, and how, or None."""
         return find_change(self.files, later.files)
 
     def _add_content(self, prefix: str, folder: str) -> None:
@@ -278,7 +282,7 @@ class Listing:
             return _read_start(f"{database_path}-shm").startswith(_WAL_INDEX_HEADER)
 
     def _is_database(self, name: str, path: str, status: os.stat_result) -> bool:
-        """A database has SQLite's header, or was one in the previous pass."""
+        """Return whether a file has SQLite's header, or was a database in the previous pass."""
         known = self._known.get(name)
         if known is not None and known.status == status_text(status):
             return known.is_database
@@ -297,7 +301,7 @@ def _read_start(path: str) -> bytes:
 # -- collecting the manifest's entries -------------------------------------------------------------
 
 SETTLED_SECONDS = 1.1
-"""Two changes within this time can get the same timestamp."""
+"""Two changes within this time can get the same timestamp, so a newer status proves nothing."""
 MAPPED = "the worker has mapped it for writing"
 
 
@@ -318,7 +322,7 @@ class Contents:
         self.entries: dict[str, Entry] = {}
         self.stale: dict[str, str] = {}
         self.kept: dict[str, Entry] = {}
-        """The earlier entries that stay, unless the name has a new one."""
+        """The previous manifest's entries that carry over, unless the file gets a new one."""
         self._folder = folder
         self._writer = writer
 
@@ -329,7 +333,7 @@ class Contents:
         return os.path.join(self._folder, path_of(name))
 
     def unchanged(self, name: str, status: os.stat_result, log: str = "") -> Entry | None:
-        """Return a file's entry if its status and its log are the same, and its chunks exist."""
+        """Return a file's known entry, unless it or its log has changed, or a chunk is missing."""
         entry = self.entries.get(name) or self.previous.get(name)
         if entry is None or (entry.status, entry.log) != (status_text(status), log):
             return None
@@ -353,7 +357,7 @@ class Contents:
 
     @contextmanager
     def isolating(self, name: str) -> Iterator[None]:
-        """Let any failure make only this file stale, unless the backup's folder is at fault."""
+        """If the block fails, mark this file as stale, and go on.  A store's error propagates."""
         try:
             yield
         except BackupError:
@@ -364,7 +368,7 @@ class Contents:
                 self.kept[name] = self.previous[name]
 
     def finish(self) -> dict[str, Entry]:
-        """Add the kept entries, unless a file has since replaced a folder, or vice versa."""
+        """Return the new entries plus the kept ones, except where a file and a folder clash."""
         entries = self.entries
         files = {name for name, entry in entries.items() if not entry.is_folder}
         folders = {parent for name in entries for parent in parents_of(name)}
@@ -383,7 +387,7 @@ class Contents:
 
 
 def _new_entry(copy: Copy, status: os.stat_result, seen_at: float) -> Entry:
-    """Return an entry without its chunks."""
+    """Return a copy's entry, without chunks.  A status that is too recent to trust is left out."""
     is_settled = status.st_ctime < seen_at - SETTLED_SECONDS
     text = status_text(status) if is_settled else ""
     return Entry(status.st_mode, copy.size, status.st_mtime_ns, status=text)
@@ -407,7 +411,7 @@ _ADVICE = (
 
 
 class _Failure(NamedTuple):
-    """The files cannot be copied together, because of the file ``name``."""
+    """Why the set cannot be copied, and the file that is to blame."""
 
     name: str
     reason: str
@@ -418,10 +422,10 @@ class FileSet:
         self._contents = contents
         self._mapped = mapped
         self._copies: dict[tuple[str, str], Copy] = {}
-        """The copies by name and status.  A retry makes only those that it lacks."""
+        """The local copies, by the file's name and status, so that a retry can reuse them."""
 
     def capture(self) -> set[str]:
-        """Store the whole set, or keep the previous one.  Return the databases beside it."""
+        """Store the whole set, or else keep its previous entries.  Return the databases found."""
         contents = self._contents
         for _ in range(SET_ATTEMPTS):
             before = contents.list("set")
@@ -497,8 +501,6 @@ _PAGE_BYTES_MIN = 512
 
 
 class _Database(NamedTuple):
-    """A database that must be copied."""
-
     name: str
     path: str
     status: os.stat_result
@@ -507,14 +509,14 @@ class _Database(NamedTuple):
     previous: Entry | None
     """Its entry in the previous manifest, if it was a database then."""
     is_idle: bool
-    """Whether that entry is current, and is stored again only to get rid of its patches."""
+    """Whether it is unchanged, and is stored only to replace its patches with whole chunks."""
 
     def mark(self, entry: Entry, is_unchecked: bool) -> Entry:
         return replace(entry, is_database=True, log=self.log, is_unchecked=is_unchecked)
 
 
 class Databases:
-    """:param previous_at: The time of the previous manifest, if there is one."""
+    """Copies a pass's databases.  ``previous_at`` is the previous manifest's time, if any."""
 
     def __init__(
         self,
@@ -526,7 +528,7 @@ class Databases:
     ) -> None:
         self.has_new_damage = False
         self.renewed: dict[str, Entry] = {}
-        """The new entries of idle databases."""
+        """The new entries of unchanged databases, in which whole chunks have replaced patches."""
         self._contents = contents
         self._last_resort = last_resort
         self._mirrors = mirrors
@@ -564,7 +566,10 @@ class Databases:
         return self._try_mirror(database) or self._store_new_copy(database)
 
     def _try_mirror(self, database: _Database) -> Entry | None:
-        """Only a new copy can show whether damage or an error is the database's own."""
+        """Back a database up through its mirror.  Return None if it needs a fresh copy instead.
+
+        That includes any damage or I/O error, because the mirror itself could be at fault.
+        """
         try:
             if database.previous is not None and database.previous.damage is not None:
                 return None
@@ -592,7 +597,7 @@ class Databases:
             return self._patcher.store(entry, copy, mirror.written, previous)
 
     def _check_mirror(self, database: _Database, copy: Copy, mirror: Mirror) -> Entry:
-        """Return its entry, without the chunks."""
+        """Return a mirror's entry, without its chunks.  Raises UnusableMirror if it is damaged."""
         previous = database.previous
         heartbeat = self._contents.scratch.heartbeat
         entry = _new_entry(copy, database.status, database.seen_at)
@@ -653,7 +658,7 @@ class Databases:
 
 
 def _is_upload(previous: Entry | None, copy: Copy) -> bool:
-    """Users can upload a damaged database, or replace an intact one with any other file."""
+    """Return whether a file that fails SQLite's check is a user's upload, not a broken database."""
     return previous is None or copy.size % _PAGE_BYTES_MIN != 0
 
 
@@ -668,7 +673,7 @@ class IndependentFiles:
         self._mapped = mapped
 
     def capture_early(self) -> set[str]:
-        """Save the files that could be deleted after a database's copy.  Return the databases."""
+        """Copy the files before the databases, as they may vanish later.  Return the databases."""
         listing = self._contents.list("independent")
         for name, status in listing.files.items():
             with suppress(OSError):  # the second listing decides
@@ -676,7 +681,7 @@ class IndependentFiles:
         return listing.databases
 
     def capture(self) -> set[str]:
-        """Call it after copying the databases.  Return the databases among these files."""
+        """Copy the files that the copied databases may refer to.  Return any databases found."""
         contents = self._contents
         listing = contents.list("independent")
         contents.add_folders(listing)
@@ -687,7 +692,7 @@ class IndependentFiles:
         return listing.databases
 
     def keep_vanished(self, has_stale_database: bool) -> None:
-        """Keep a deleted file for one more pass, or while an older database may refer to it."""
+        """Keep deleted files for one more pass, or while a stale database may refer to them."""
         contents = self._contents
         for name in contents.previous.keys() - contents.entries.keys() - contents.kept.keys():
             entry = contents.previous[name]

@@ -20,9 +20,9 @@ from uring.client.ring_files.folders.swapping import PREFETCHED_NAME, Swap
 
 PREFETCHED_VNODES = 12
 PREFETCHED_CHUNKS = 64
-"""A vnode with more of them fills the link by itself, and would only delay those before it."""
+"""The most chunks of a vnode that is downloaded in advance.  A larger one would delay others."""
 OUTAGE_SECONDS = 20.0
-"""How long a new ring waits for a failing bucket before it starts empty."""
+"""How long to retry reading a failing bucket's header, before a new ring starts empty."""
 _TAKEOVER_POLLS = 40
 _POLL_SECONDS = 0.05
 
@@ -35,7 +35,7 @@ class Downloader:
         self._reader: Reader | None = None
         self._polls_left = _TAKEOVER_POLLS
         self._prefetches: dict[Load, Future[str]] = {}
-        """Each returns the folder with the vnode's files, or "" if it has given up."""
+        """The downloads begun in advance.  Each returns its folder, or "" if it has given up."""
 
     def identify(self) -> Identified:
         deadline = time.monotonic() + OUTAGE_SECONDS
@@ -61,7 +61,7 @@ class Downloader:
         return Done()
 
     def _plan_prefetches(self, reader: Reader, request: Download) -> None:
-        """One small vnode after the other would leave the link idle for most of the time."""
+        """Download the upcoming vnodes in parallel.  One at a time would leave the network idle."""
         wanted = [each for each in request.upcoming if each.order.backup == reader.backup.header.id]
         for load in self._prefetches.keys() - set(wanted):
             self._prefetches.pop(load).add_done_callback(_discard)
@@ -104,7 +104,7 @@ class Downloader:
         return self._reader
 
     def _read_header(self, request: Download) -> Header | None:
-        """With --everything, the command takes the backup over just after its orders."""
+        """Wait briefly for the header to name this ring, which ``--everything`` writes last."""
         while True:
             header = read_header(self._store)
             if header is None or header.lineages & request.lineages or not self._polls_left:

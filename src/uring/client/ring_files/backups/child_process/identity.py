@@ -4,7 +4,7 @@ Copies of a cluster or of a disk have the same names and IDs as their originals,
 answers three questions:
 
 - Is this the ring's backup?  :class:`Identity` compares its header with the one that it remembers.
-- Does another cluster use it?  :class:`Claim` lets a cluster take it over only after a silence.
+- Does another cluster use it?  :class:`Claim` waits until that one has stopped writing.
 - Has another copy of this disk written to it?  :class:`Sequence` numbers the worker's writes.
 """
 
@@ -79,7 +79,8 @@ class Identity:
     def open(self, request: Open, check_disk: Callable[[BackupFolder, Open], None]) -> BackupFolder:
         """Return the ring's backup.  Raises BackupError if the store has anything else.
 
-        ``check_disk`` is called before the claim moves, which an outdated copy must not cause.
+        ``check_disk`` runs before a takeover from another cluster, so that a clone cannot cause
+        one.
         """
         memory = self._read_memory()
         header = read_header(self._store)
@@ -120,7 +121,7 @@ class Identity:
             raise BackupError(f"another cluster has taken {shown(self._backup)} over")
 
     def forget_other(self, header: Header) -> None:
-        """A worker that has started before its backup was mounted has begun another one."""
+        """Forget any other backup, such as one that the worker began on an empty mount point."""
         memory = self._read_memory()
         if memory is not None and memory.id != header.id:
             os.unlink(self._memory_path)
@@ -138,7 +139,7 @@ class Identity:
         )
 
     def _begun_again(self, request: Open) -> CopiedDisk:
-        """The backup may have the only copy of later writes, so nobody must be told to empty it."""
+        """Return the error for a second backup of this ring, which may hold newer writes."""
         forget = shlex.join(["rm", self._memory_path])
         places = self._backup, self._root, self._directory
         remembered_at = os.path.getmtime(self._memory_path)
@@ -190,8 +191,8 @@ class Identity:
 
 # -- other clusters --------------------------------------------------------------------------------
 #
-# A restored copy of a cluster has the same ring as the original.  Only the backup's silence tells a
-# real recovery from a drill or a staging copy beside a running ring.
+# A restored copy of a cluster has the same ring as the original.  A real recovery differs from a
+# drill or a staging copy only in that nobody else writes to the backup any more.
 
 
 class Claim:
@@ -201,17 +202,17 @@ class Claim:
         self._silent_since = 0.0
         self._needed = 0.0
         self._needed_for = ""
-        """The activity for which ``_needed`` was determined."""
+        """The result of :func:`activity_of` for which ``_needed`` was last computed."""
 
     def check(self, backup: BackupFolder, request: Open, is_remembered: bool) -> None:
-        """Raise BackupError unless this worker may claim a backup that is not its cluster's."""
+        """Raise BackupError unless this worker may take another cluster's backup over."""
         header = backup.header
         # In these cases, a backup that records no cluster must have been written by this one.
         if not header.cluster and (header.id in request.peer_ids or not request.was_restored):
             return
         progress = backup.read_progress()[0]
         restored = Restored.read(self._root)
-        # Files from a restore count only if they are the last thing that the backup has received.
+        # Restored files justify a takeover only if nothing was written to the backup since.
         has_last_state = restored is not None and restored.activity == activity_of(backup, progress)
         if not (is_remembered or has_last_state):
             raise _refusal(
@@ -234,7 +235,7 @@ class Claim:
 
 
 def _exclude_other_writers(folder: str) -> None:
-    """Whoever can write to a backup decides what a recovery loads."""
+    """Stop a folder from being world-writable, as its content decides what a recovery loads."""
     with suppress(OSError):  # the first write explains a read-only volume
         status = os.stat(folder)
         if status.st_mode & stat.S_IWOTH and status.st_uid == os.geteuid():
@@ -256,12 +257,12 @@ def _refusal(backup: BackupFolder, advice: str) -> BackupError:
 # one proves nothing: the backup may have been moved, or a write may be late.
 
 STEP_MAX = 100
-"""A step is random, because two copies that write at the same moments could otherwise keep using
-the same numbers."""
+"""The most by which a sequence number rises.  The step is random, because two clones that write at
+the same moments could otherwise keep using the same numbers."""
 ADOPTION_STEP = 1_000_000
-"""Puts a new disk far ahead of the one that it replaces, whose writes can still arrive."""
+"""How far a new disk's sequence numbers start above the old disk's, whose writes can be late."""
 _CLOCK_MAX = 1 << 52
-"""A wrong clock must leave room for later numbers, which JSON has to hold exactly."""
+"""The highest sequence number to derive from the clock.  JSON must hold later ones exactly."""
 NOTICE_SECONDS = 7 * 86_400
 KEEP_ADVICE = (
     "on the worker's machine, to keep this disk.  The backup's current state then expires after "
@@ -275,7 +276,7 @@ LOAD_ADVICE = (
 
 
 class Sequence:
-    """A fault of the number's own file only causes a :attr:`notice`.  It stops no backup."""
+    """Keeps the sequence number in the root.  If that fails, the backup goes on with a notice."""
 
     # These are set by :meth:`open`, which begins each round.
     _backup: BackupFolder
@@ -286,15 +287,15 @@ class Sequence:
         self._directory = directory
         self._path = ""
         self._stored: DiskSequence | None = None
-        """The record that was read or written last.  It counts while the file cannot be read."""
+        """The content of the sequence number's file, as it was last read or written."""
         self._fault = ""
         self._other_copy = _OtherCopy()
         self._lock = threading.Lock()
-        """In a bucket, other threads publish and prune."""
+        """Guards this object, because with a bucket, other threads publish and prune."""
 
     @property
     def adopted_at(self) -> float:
-        """Identifies this disk's series of numbers.  It is 0 while the root has none."""
+        """When this root got its first sequence number, or 0.  It tells one disk from another."""
         return 0.0 if self._stored is None else self._stored.adopted_at
 
     @property
@@ -316,7 +317,7 @@ class Sequence:
         )
 
     def open(self, backup: BackupFolder, opening: Open) -> None:
-        """Give the root a number if it has none.  Raises CopiedDisk."""
+        """Read the root's sequence number, or give it its first.  Raises CopiedDisk."""
         record = backup.progress_of(opening.worker)
         with self._lock:
             self._backup = backup
@@ -335,14 +336,14 @@ class Sequence:
             self._compare(record)
 
     def check(self) -> None:
-        """Raise CopiedDisk unless this is still the copy that has written last."""
+        """Raise CopiedDisk if a snapshot or a clone of this disk has written to the backup."""
         record = self._backup.progress_of(self._opening.worker)
         with self._lock:
             self._refresh()
             self._compare(record)
 
     def advance(self, record: Progress | None) -> int:
-        """Return the number for the record's successor, once it is durable.  Raises CopiedDisk."""
+        """Return the next record's sequence number, once the root has it.  Raises CopiedDisk."""
         found = _number_of(record)
         with self._lock:
             self._refresh()
@@ -356,7 +357,7 @@ class Sequence:
             return stored.number if self._store(stored) else found
 
     def note_replaced_files(self) -> None:
-        """Record that the backup had this worker's files from a disk with another series."""
+        """Record that this disk continues a vnode which another disk of this worker backed up."""
         with self._lock:
             if (stored := self._stored) is not None and not stored.has_replaced_files:
                 self._store(replace(stored, has_replaced_files=True))
@@ -377,18 +378,18 @@ class Sequence:
         if stored.overtaken_at is None:
             if record is None or record.sequence <= stored.number:
                 return
-            # The verdict must outlast the evidence, which a late write could replace.
+            # Store the finding, because a late write could overwrite the record that proves it.
             stored = replace(stored, overtaken_at=record.time)
             self._store(stored)
         raise self._refusal(stored, record)
 
     def _refresh(self) -> None:
-        """A previous child may have written since.  Only :meth:`open` lets a verdict end."""
+        """Read the root's file again, because a killed child may have written it late."""
         with suppress(OSError):  # the next attempt to store reports it
             self._stored = self._read() or self._stored
 
     def _read(self) -> DiskSequence | None:
-        """Return None if the file is missing or damaged, or if the root has been passed on."""
+        """Return the root's sequence number, unless it is missing, damaged or another worker's."""
         found = self._unseal()
         return found if found is not None and found.worker == self._opening.worker else None
 
@@ -398,7 +399,7 @@ class Sequence:
         return None
 
     def _store(self, new: DiskSequence) -> bool:
-        """Replace what was read last, and return whether that is durable."""
+        """Write and sync the root's file, unless it has changed meanwhile.  Return whether done."""
         try:
             # The mount point of a lost root lacks this file, and must not get a number.
             with open(os.path.join(self._root, RECORD_NAME), "r+b", buffering=0) as lock:
@@ -453,7 +454,7 @@ _STOP_THE_OTHER = (
 
 
 class _OtherCopy:
-    """Watches the other copy's record, so that the two machines' clocks need not agree."""
+    """Tells whether a clone still writes, from changes in its progress record, not its clock."""
 
     def __init__(self) -> None:
         self._record: Progress | None = None

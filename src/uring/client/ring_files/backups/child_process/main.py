@@ -80,7 +80,7 @@ SCRATCH_NAME = "backup-scratch"
 """The folder in the worker's directory where copies wait until they are stored."""
 PARENT_CHECK_SECONDS = 0.2
 ROOM_SECONDS = 600.0
-"""How long a full backup without daily states is not searched for them again."""
+"""How long to wait before searching a full backup again for daily states to delete."""
 _ABSENT_NAME = ".absent"
 
 
@@ -116,7 +116,7 @@ class Copier:
         self._staged: ManifestWriter | None = None
         self._vnodes: dict[int, OwnedVnode] = {}
         self._loaded: set[int] = set()
-        """These vnodes have the backup's own files, although a new cluster can repeat a token."""
+        """The vnodes that this child has downloaded, so their files are not from another disk."""
         self._publishing: dict[int, Future[None]] = {}
         self._progress: list[Progress] = []
         self._progress_read_at = -math.inf
@@ -125,7 +125,7 @@ class Copier:
         self._seeks_room_at = -math.inf
         self._doubts_deleting = True
         self._warning = ""
-        """A fault that has not failed a pass.  The worker gets it with the next progress."""
+        """A fault that has not failed a pass.  The reply to :class:`StoreProgress` carries it."""
 
     def answer(self, request: Request) -> Reply:
         staged = self._staged
@@ -158,7 +158,7 @@ class Copier:
             return Failed(str(error), is_refusal=isinstance(error, LoadRefused))
 
     def _check_unlocked(self, request: CheckUnlocked) -> Done:
-        """The worker cannot look itself, because closing a file would release its own locks."""
+        """Fail if a file is locked.  In the worker, closing the file would release its locks."""
         for name in request.names:
             path = os.path.join(self._folder_of(request.vnode), path_of(name))
             if (holder := find_lock_holder(path)) is not None:
@@ -215,7 +215,7 @@ class Copier:
         return None
 
     def _try_deleting(self) -> str:
-        """Return why a bucket refuses that.  Its passes would succeed while it grows forever."""
+        """Return why the bucket refuses deletions, or "".  It would grow forever unnoticed."""
         if self._doubts_deleting and self._store.is_remote:
             try:
                 self._store.delete(_ABSENT_NAME)
@@ -225,7 +225,7 @@ class Copier:
         return ""
 
     def _look_up(self, request: Open) -> dict[int, float]:
-        """Return the times of the unknown vnodes.  In a bucket, also fill the others' caches."""
+        """Return up to when the ``unknown`` vnodes are backed up.  Also warm a bucket's caches."""
         caches = {
             vnode: LatestManifestCache(self._backup.vnode(vnode)) for vnode in request.unknown
         }
@@ -320,7 +320,7 @@ class Copier:
         return ""
 
     def _publish(self, writer: ManifestWriter) -> Published:
-        """In a bucket, this continues during the next vnodes' passes."""
+        """Begin to publish a manifest.  In a bucket, that overlaps with the next vnodes' passes."""
         vnode = writer.folder.vnode
         publish = partial(self._vnodes[vnode].publish, writer)
         self._publishing[vnode] = self._store.tasks.submit(publish)
@@ -378,7 +378,7 @@ class Copier:
             self._write_progress({})
 
     def _write_progress(self, passes: dict[int, Pass]) -> int:
-        """Return the record's sequence number."""
+        """Write the worker's progress record, and return its sequence number."""
         opening = self._opening
         self._progress_due_at = time.monotonic() + PROGRESS_SECONDS
         self._identity.check(self._backup)
@@ -411,7 +411,10 @@ class Copier:
 
 
 def _must_publish(request: Stage, manifest: Manifest, previous: Manifest) -> bool:
-    """A new lease always does, so that what an earlier process has staged can never count."""
+    """Return whether a pass needs a new manifest.
+
+    A new lease always does, to take the number under which a paused process could still publish.
+    """
     if request.is_in_doubt or manifest.owner != previous.owner:
         return True
     if manifest.adopted_at != previous.adopted_at:
@@ -434,7 +437,7 @@ class _Heartbeat:
 
 
 def _exit_with(parent: int) -> None:
-    """The socket is not enough: a pass does not read it, and the worker's forks keep it open."""
+    """Exit once the worker has.  Its forks can keep the socket open, so EOF may never come."""
     while os.getppid() == parent:
         time.sleep(PARENT_CHECK_SECONDS)
     os._exit(0)

@@ -43,14 +43,14 @@ from uring.client.ring_files.backups.shared.format import (
 
 
 class LatestManifest(NamedTuple):
-    """A vnode's newest manifest, if it has one, and the listing in which that was found."""
+    """A vnode's newest manifest, if it has one, and the listing of its folder in the backup."""
 
     listed: Listed
     manifest: Manifest | None
     damage: str = ""
     """Why the newest manifest is unusable.  The next one then stores every file again."""
     is_inferred: bool = False
-    """Whether ``listed`` is only an earlier listing, plus what its owner has published since."""
+    """Whether ``listed`` is an earlier listing plus this worker's own writes, not a fresh one."""
 
 
 def read_latest_manifest(folder: VnodeFolder) -> LatestManifest:
@@ -66,17 +66,18 @@ def read_latest_manifest(folder: VnodeFolder) -> LatestManifest:
 
 
 def next_look_at(folder: VnodeFolder) -> float:
-    """The times differ, so that the vnodes' requests spread over many rounds."""
+    """Return when to list a vnode's backup again.  Jitter spreads the requests over many rounds."""
     return time.monotonic() + folder.store.remember_seconds * random.uniform(0.75, 1)
 
 
 class LatestManifestCache:
-    """It is valid for one ownership.  Any other owner would publish, and prune what it names."""
+    """Saves a bucket's requests.  Drop it when the owner changes, as another one may prune."""
 
     def __init__(self, folder: VnodeFolder) -> None:
         self._folder = folder
         self._packed = b""
-        """As objects, the manifests of all vnodes would take ten times the memory."""
+        """The compressed JSON.  As objects, all vnodes' manifests would take ten times the
+        memory."""
         self._expires_at = -math.inf
 
     @property
@@ -106,7 +107,7 @@ class LatestManifestCache:
             self._expires_at = next_look_at(self._folder)
 
     def clear(self) -> None:
-        """Unlike after :meth:`forget`, a state that is inferred from this one can replace it."""
+        """Empty the cache, but keep its expiry time for the next :meth:`remember`."""
         self._packed = b""
 
     def forget(self) -> None:
@@ -117,14 +118,14 @@ class LatestManifestCache:
 
 
 class ManifestWriter:
-    """The successor of the newest manifest.  Any number of workers can compete for its number.
+    """Stages and publishes a vnode's next manifest.  Other workers can compete for its number.
 
-    It uses only that manifest's chunks and its own.  Pruning spares both until another successor
-    is published, and then this one cannot count.
+    It refers only to the newest manifest's chunks and its own.  Pruning spares both until a
+    competitor has published, and then this one fails anyway.
     """
 
     manifest: Manifest
-    """It is set by :meth:`stage`."""
+    """The staged manifest, once :meth:`stage` has been called."""
 
     def __init__(
         self, folder: VnodeFolder, latest: LatestManifest, retired: Set[int] = frozenset()
@@ -137,7 +138,7 @@ class ManifestWriter:
         self._retired = retired
         orphans = [name for name, number in listed.chunks.items() if number == self.number]
         self.has_orphans = bool(orphans)
-        """Whether a pass was killed while it published.  Its chunks stay until a later one has."""
+        """Whether a killed pass has left chunks for this manifest's number, but no manifest."""
         self._names = _by_digest(orphans)
         """The name of each chunk that need not be stored again, by its digest."""
         if self.previous is not None:
@@ -149,7 +150,7 @@ class ManifestWriter:
 
     @property
     def has_retired(self) -> bool:
-        """Whether pruning waits for this manifest, to delete those that it will not name."""
+        """Whether expired manifests cannot be pruned until a new one stops listing them."""
         named = None if self.previous is None else self.previous.predecessors
         return not self._retired.isdisjoint(named or ())
 
@@ -171,7 +172,7 @@ class ManifestWriter:
         return Chunk(offset, self._names[digest])
 
     def store_patch(self, data: bytes) -> Chunk:
-        """Its number is its age, so it must not share an earlier object with the same content."""
+        """Stage a patch.  It never reuses an older chunk, because its name must show its age."""
         name = f"{self.number}-{hashlib.sha256(data).hexdigest()}"
         if name not in self._new:
             self._staging.add_chunk(name, data)
@@ -198,17 +199,17 @@ class ManifestWriter:
         self.check_latest()
 
     def stage_again(self, previous: Manifest, complete_at: float | None) -> None:
-        """Stage the same state under the next number, in place of the previous manifest."""
+        """Stage a copy of ``previous`` under the next number, so the original can be pruned."""
         self._retired |= {previous.number}
         self.stage(replace(previous, number=self.number, complete_at=complete_at))
 
     def check_latest(self) -> None:
-        """In a bucket, the listing after this owner's last manifest has to be enough."""
+        """Raise Overtaken if a folder has a newer manifest.  A bucket is spared the request."""
         if not self.folder.store.is_remote:
             self._list_expecting(self.number - 1)
 
     def publish(self) -> LatestManifest:
-        """Make the staged manifest the backup.  Raises Overtaken if another worker was faster."""
+        """Publish the staged manifest.  Raises Overtaken if another worker was faster."""
         self._staging.publish()
         folder = self.folder
         known = self._listed
@@ -253,7 +254,7 @@ def _by_digest(names: Iterable[str]) -> dict[str, str]:
 
 
 class OwnedVnode:
-    """Lasts as long as one ownership.  One thread uses it at a time, apart from the pruning."""
+    """What the child keeps between a vnode's passes, until its owner's token or lease changes."""
 
     def __init__(
         self,
@@ -279,7 +280,7 @@ class OwnedVnode:
 
     @property
     def may_prune(self) -> bool:
-        """Whether a pass that has found no change may make requests for pruning."""
+        """Whether an unchanged vnode may be pruned now.  In a bucket, that is about hourly."""
         return time.monotonic() >= self._prune_at
 
     def begin_manifest(self) -> ManifestWriter:
@@ -310,10 +311,11 @@ class OwnedVnode:
             self._start_pruning()
 
     def clean_up(self, failed: ManifestWriter) -> None:
-        """Use up a killed pass's number, so that pruning can free the space of its chunks.
+        """After a failed pass, let pruning free the chunks that a killed pass has left.
 
-        That changes no file of the backup, so it is safe even after the ownership has ended.  In a
-        bucket, the chunks stay, so that a large upload continues in the next pass.
+        Pruning spares chunks that are newer than the newest manifest, so this publishes that again.
+        The state stays the same, so that is safe even if the vnode has moved.  In a bucket, the
+        chunks stay, so that a large upload continues in the next pass.
         """
         self.cache.forget()
         if self._store.is_remote or not failed.has_orphans:
@@ -326,7 +328,7 @@ class OwnedVnode:
             self.publish(writer)
 
     def _begins_period(self, writer: ManifestWriter) -> bool:
-        """The manifests' own times decide, so that frequent restarts cannot prevent pruning."""
+        """Return whether pruning is due.  The manifests' times decide, as they outlast restarts."""
         period = self._store.prune_seconds
         if not period or writer.previous is None:
             return not period

@@ -5,8 +5,8 @@ itself.  With each patch, a pass also *renews* the oldest few of those chunks, b
 whole, and drops the patches that none of the others needs.  So there is never one large pass.
 
 Applying a patch to a newer chunk does no harm, because every later write is in a later patch.  A
-chunk's number can be lower than that of the pass which has renewed it, but that only keeps patches
-for longer.
+chunk's age is taken from the manifest number in its name.  A renewed chunk can reuse an older one
+with the same content, and so look too old, but that only keeps patches for longer.
 """
 
 import os
@@ -23,9 +23,9 @@ from uring.client.ring_files.backups.shared.format import Chunk, Entry
 from uring.client.ring_files.backups.shared.patches import BLOCKS_PER_PATCH, make_patch
 
 CHUNKS_PER_PATCH = 2
-"""So an entry has at most about half as many patches as other chunks."""
+"""How many changed chunks are stored whole with each new patch, so that old patches can go."""
 IDLE_CHUNKS = 16
-"""How many an idle database has renewed in each pass, or a damaged patch could stay in use."""
+"""How many chunks of an unchanged database each pass stores whole, until no patch is left."""
 
 
 class Patcher:
@@ -35,7 +35,7 @@ class Patcher:
     def store(
         self, entry: Entry, copy: Copy, written: WrittenBlocks, previous: Entry | None
     ) -> Entry:
-        """Return ``entry`` with the content of a mirror's link, and delete that link."""
+        """Store a mirror, as patches if possible, and return ``entry`` with those chunks."""
         if previous is None or (blocks := self._blocks_since(previous, written)) is None:
             entry = replace(entry, chunks=self._writer.store(copy), digest="")
         else:
@@ -49,7 +49,7 @@ class Patcher:
         return entry
 
     def _blocks_since(self, previous: Entry, written: WrittenBlocks) -> set[int] | None:
-        """Return None if all outdated chunks must be stored, which leaves no patches."""
+        """Return the offsets of the blocks to patch, or None to store whole chunks instead."""
         is_mostly_patches = 2 * len(previous.patches) >= len(previous.chunks)
         if is_mostly_patches or not self._writer.has_chunks(previous):
             return None
@@ -70,7 +70,7 @@ class Patcher:
         return (*(chunks[offset] for offset in sorted(chunks)), *patches)
 
     def _renew(self, file: FileIO, copy: Copy, chunks: dict[int, Chunk], limit: int) -> int | None:
-        """Replace some of the ``chunks``, and return the number of the oldest outdated one left."""
+        """Store the oldest changed chunks whole.  Return the next one's manifest number, if any."""
         outdated = deque(sorted(_find_outdated(copy, chunks)))
         while outdated and limit:
             _, offset, length = outdated.popleft()
@@ -82,7 +82,7 @@ class Patcher:
 
 
 def _find_outdated(copy: Copy, chunks: dict[int, Chunk]) -> list[tuple[int, int, int]]:
-    """Return their numbers, offsets and lengths.  Where the file has grown, the number is 0."""
+    """Return the manifest number (0 if new), offset and length of each chunk that may differ."""
     outdated = []
     for offset, length in split_into_chunks(copy.extents):
         if (chunk := chunks.get(offset)) is None:

@@ -5,7 +5,7 @@ chunks with higher numbers.  So the manifests that use a chunk are consecutive, 
 manifest from the chunk's own number on decides whether it is needed.
 
 In a bucket, a late duplicate of its PUT could bring a manifest back without its chunks.  So an
-expired one is only *retired*, and is deleted once the newest manifest does not name it.
+expired one is only *retired*, and is deleted once the newest no longer lists it as a predecessor.
 """
 
 import math
@@ -28,14 +28,14 @@ from uring.client.ring_files.backups.shared.format import (
 from uring.client.ring_files.backups.shared.restoring import last_writer
 
 TENURE_KEEP_SECONDS = 30 * 86_400
-"""How long a tenure's last manifest stays at least, because the next may have begun by mistake."""
+"""How long a tenure's last state is kept, in case the next began with missing or old files."""
 NEWEST_KEPT = 5
 DAYS_KEPT = 7
-"""Without ``backup_keep``, states stay for a day, but each day's last one for this many."""
+"""For how many days each day's last state is kept, unless ``backup_keep`` is set."""
 _HOUR_SECONDS = 3600
 _DAY_SECONDS = 86_400
 RECENT_PERIODS = {60: 600, 600: _HOUR_SECONDS}
-"""For how many seconds the last manifest of a period stays, by the period's length."""
+"""The last state of each minute is kept for ten minutes, and of each ten minutes for an hour."""
 
 
 class _Summary(NamedTuple):
@@ -48,7 +48,7 @@ class _Summary(NamedTuple):
     is_complete: bool
     names_predecessors: bool = False
     checked_at: frozenset[float] = frozenset()
-    """The moments of its databases' last checked states, if those are in earlier manifests."""
+    """The times of the earlier states in which its databases last passed SQLite's check."""
     is_renewal: bool = False
 
     @property
@@ -57,7 +57,7 @@ class _Summary(NamedTuple):
 
 
 class Pruner:
-    """Remembers what it has read, so that the cost of a pass does not grow with the kept states.
+    """Prunes one vnode.  It caches the manifests that it has read, to read each only once.
 
     :meth:`prune` can run in another thread, so the other methods only set flags.
     """
@@ -73,7 +73,7 @@ class Pruner:
         self._is_outdated = False
         self._summaries: dict[int, _Summary] = {}
         self._swept: set[tuple[int, int]] = set()
-        """The pairs of neighbouring kept manifests that have no unused chunks between them."""
+        """The pairs of consecutive kept manifests between which unused chunks are already gone."""
 
     @property
     def is_due(self) -> bool:
@@ -84,15 +84,15 @@ class Pruner:
         self.retired = frozenset()
 
     def note_manifest(self, number: int) -> None:
-        """Call it before publishing."""
+        """Note that pruning is due again.  Call it before publishing the manifest ``number``."""
         self._has_new_manifest = True
         if number <= max(self._summaries, default=0):  # somebody has deleted manifests
             self.forget()
 
     def prune(self, days_max: int = DAYS_KEPT) -> bool:
-        """Return whether ``days_max`` has cost any daily state.
+        """Delete the expired states.  Return whether ``days_max`` made any expire early.
 
-        Raises BackupError or OSError, and FileNotFoundError if another pruning was faster.
+        Raises BackupError or OSError, and FileNotFoundError if another process pruned them first.
         """
         folder = self._folder
         self._due_at = -math.inf
@@ -159,17 +159,17 @@ class Pruner:
         return {number: seconds for number, seconds in left.items() if seconds > 0}
 
     def _seconds_left(self, days: int) -> Iterator[tuple[int, float]]:
-        """A manifest's age counts from its replacement, so that an idle vnode's state stays."""
+        """Yield how much longer each manifest is kept.  It ages only once it has a successor."""
         summaries = list(self._summaries.values())
         keep = self._keep
-        # Otherwise, a deletion by mistake would soon take everything from the same hour with it.
+        # Keep each hour's state with the most files, in case some were deleted by mistake.
         valuable = {
             max(group, key=lambda each: (each.files, each.number))
             for _, group in groupby(summaries, lambda each: each.period)
         }
-        # In the later ones, the databases have moved on without some of their files.
+        # Keep the last complete state.  In later ones, databases may refer to stale files.
         valuable.update([each for each in summaries if each.is_complete][-1:])
-        # Renewals would soon displace the state before a mistake, although nothing else happens.
+        # Manifests that only replace patches must not displace the state from before a mistake.
         recent = [each.number for each in summaries if not each.is_renewal][-NEWEST_KEPT:]
         for summary, later in pairwise(summaries):
             is_recent = summary.number in recent
@@ -188,7 +188,7 @@ class Pruner:
             yield newest.number, math.inf
 
     def _keeping_checked(self, left: dict[int, float]) -> dict[int, float]:
-        """A tenure's last manifest may have unnoticed damage, so it keeps its checked states."""
+        """Keep the last checked states as long as a tenure's last one, which may hide damage."""
         summaries = self._summaries.values()
         by_moment = {max(each.time, each.owned_since): each.number for each in summaries}
         for _, (*_, last) in groupby(summaries, lambda each: each.owned_since):
@@ -245,9 +245,9 @@ def _lifetime_within_hour(summary: _Summary, later: _Summary) -> float:
 
 
 def give_up_oldest_day(backup: BackupFolder, clock: BackupClock) -> bool:
-    """Make room in a full backup, and return False if no daily state is left.
+    """Make room in a full backup by deleting its oldest daily states.  Return False if none.
 
-    All workers share the room, but the states of one with a ``backup_keep`` must stay.
+    This prunes all workers' vnodes, except those of a worker that has a ``backup_keep``.
     """
     workers = {each.worker for each in backup.read_progress()[0] if each.keeps_days}
     folders = map(backup.vnode, range(backup.header.size if workers else 0))
@@ -268,9 +268,9 @@ def give_up_oldest_day(backup: BackupFolder, clock: BackupClock) -> bool:
 
 
 class BackupClock:
-    """Starts at the Unix time of a backup's creation, and runs only while a worker does.
+    """The clock by which states expire.  It runs only while some worker does.
 
-    Each record stores a Unix time, and the *lag* of this clock behind it.
+    It starts at the Unix time of the backup's creation.  Records store its *lag* behind Unix time.
     """
 
     def __init__(self, progress: Collection[Progress]) -> None:
@@ -280,7 +280,7 @@ class BackupClock:
         self._offset = max(_readings(progress), default=start) - time.monotonic()
 
     def catch_up(self, progress: Collection[Progress]) -> None:
-        """A suspended machine's clock falls behind those of the other workers."""
+        """Advance to the other workers' time, which is ahead if this machine was suspended."""
         self._offset += max([0.0, *(each - self.now() for each in _readings(progress))])
 
     def now(self) -> float:
@@ -290,7 +290,7 @@ class BackupClock:
         return time.time() - self.now()
 
     def age_of(self, unix_time: float, lag: float) -> float:
-        """Return the lower age by the two clocks, unless the Unix time is in the future."""
+        """Return a record's age by this clock or by Unix time, whichever is lower but plausible."""
         age = max(0.0, self.now() - (unix_time - lag))
         unix_age = time.time() - unix_time
         return age if unix_age < 0 else min(age, unix_age)

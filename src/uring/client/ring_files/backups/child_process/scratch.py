@@ -42,11 +42,11 @@ class Copy(NamedTuple):
     extents: list[tuple[int, int]]
     """The start and the end of each range that is not a hole."""
     digests: Digests
-    """Those that are known so far.  Storing the copy adds the others."""
+    """The SHA-256 of the chunks that were already hashed.  Storing the copy adds the others."""
 
 
 def split_into_chunks(extents: Iterable[tuple[int, int]]) -> Iterator[tuple[int, int]]:
-    """Yield offsets and lengths.  The boundaries are fixed, so that unchanged chunks stay equal."""
+    """Yield each chunk's offset and length.  Fixed boundaries keep unchanged chunks equal."""
     for offset, end in extents:
         while offset < end:
             length = min(end - offset, CHUNK_BYTES - offset % CHUNK_BYTES)
@@ -62,7 +62,7 @@ def open_live(path: str) -> FileIO:
 
 @contextmanager
 def discarding_on_error(copy: str) -> Iterator[None]:
-    """Keep a failed copy and its sidecars from using the space that the next file needs."""
+    """Delete a copy and its sidecars if the block fails, as the next file needs the space."""
     try:
         yield
     except Exception:
@@ -73,7 +73,7 @@ def discarding_on_error(copy: str) -> Iterator[None]:
 
 
 class Scratch:
-    """The methods raise OSError.  The caller must check that a file has not changed meanwhile."""
+    """Makes temporary local copies.  The caller must check that the original has held still."""
 
     def __init__(self, folder: str, heartbeat: Heartbeat) -> None:
         self.heartbeat = heartbeat

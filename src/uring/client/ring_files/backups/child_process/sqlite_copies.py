@@ -4,10 +4,10 @@ A connection would keep the application's last ``close()`` from folding the log 
 renaming, copying or replacing that file would then lose commits.  So this copies the file and then
 its log or journal, which gives what a crash could have left, and lets SQLite recover the copy.
 
-An attempt counts only if, after each chunk:
+A copy is valid only if, after each chunk:
 
 - the file still has its name and its journal mode;
-- the header of the log or journal is unchanged, so that it has not started again;
+- the header of the log or journal is unchanged, so SQLite has not begun to overwrite it;
 - the file is unchanged, or the same log still has its name, and so has every page that a checkpoint
   has written.
 
@@ -60,7 +60,7 @@ class Lock(NamedTuple):
     length: int
 
     def has_writer(self, file: FileIO) -> bool:
-        """Some systems also count another process's read lock, which only causes a retry."""
+        """Return whether another process has a write lock here.  Some systems count readers too."""
         file.seek(self.start)
         try:
             os.lockf(file.fileno(), os.F_TEST, self.length)
@@ -80,33 +80,31 @@ class Lock(NamedTuple):
 
 
 RESERVED = Lock(_LOCK_BYTE_PAGE + 1, 1)
-"""In the database.  Without WAL, a writer holds it for its whole transaction."""
+"""SQLite's reserved lock on the database.  Without WAL, a writer holds it until it commits."""
 SHARED = Lock(_LOCK_BYTE_PAGE + 2, 510)
-"""In the database.  Without WAL, a writer holds it exclusively while it changes the file.
-
-With WAL, the last connection needs it exclusively to fold the log into the file when it closes.
-"""
+"""SQLite's shared lock on the database.  Without WAL, a writer needs it exclusively to change the
+file.  With WAL, the last connection does, to fold the log into the file when it closes."""
 FIRST_READER = Lock(123, 1)
-"""In the log's index.  Every checkpoint needs it exclusively, except that of the last close."""
+"""A reader's lock in the log's index.  It defers every checkpoint, except the last close's."""
 
 
 # -- copying ---------------------------------------------------------------------------------------
 
 ATTEMPTS = 20
 ATTEMPTS_BEFORE_SHARED_LOCK = 3
-"""Without WAL, the attempts after these make writers wait."""
+"""How often to try copying a database without WAL, before taking a lock that blocks writers."""
 PASSES_BEFORE_LAST_RESORT = 2
 LAST_RESORT_ATTEMPTS = 5
 LOCK_SECONDS = 2.0
-"""How long one database's attempts may wait for locks in total."""
+"""How long all attempts to copy one database may wait for locks in total."""
 _LOCK_RETRY_SECONDS = 0.001
-"""Longer pauses would miss the gaps between steady commits."""
+"""The pause between tries to get a lock.  A longer one would miss the gaps between commits."""
 _WRITE_VERSION_OFFSET = 18
 _WAL_VERSION = b"\2"
 _SIDECAR_HEADER_BYTES = 32
-"""They include a random number, which changes whenever a log or a journal starts again."""
+"""The start of a log or a journal.  It has a random number that changes when the file is reused."""
 _LAST_COMMIT = slice(16, 40)
-"""The part of the log's index that names the last commit.  A reader's recovery leaves it equal."""
+"""The bytes of the log's index that identify the last commit.  Rebuilding it keeps them equal."""
 
 
 class KeepsChanging(Changed):
@@ -120,7 +118,7 @@ class Locked(OSError):
 
 
 class _Retry(Exception):
-    """The attempt cannot count."""
+    """The database has changed in a way that could tear the copy, so the copy must start again."""
 
 
 class _Sidecar(NamedTuple):
@@ -135,7 +133,7 @@ class _Sidecar(NamedTuple):
 
 
 class LastResort:
-    """Counts the consecutive passes in which each database of a vnode has not held still."""
+    """Lets a pass lock a WAL database that has kept changing during the previous two passes."""
 
     def __init__(self, announce: Callable[[str], None]) -> None:
         self._announce = announce
@@ -173,9 +171,8 @@ def copy_database(
 
     Raises OSError or sqlite3.Error.
 
-    :param on_last_resort: Allows the shared lock in WAL mode, which has the same hazard as a
-        connection.  It is called before that lock is taken.
-    :param mirror: It is updated, and the copy is a link to it.
+    :param on_last_resort: If given, a WAL database that keeps changing is locked after this call.
+    :param mirror: If given, it is updated, and the copy is a hard link to it.
     """
     # While the file is open, a replacement cannot get the number of its inode.
     with open_live(path) as file:
@@ -273,7 +270,7 @@ class _Attempt:
             self._scratch.copy_content(sidecar.file, target, self._check, sidecar.used_size())
 
     def _find_sidecar(self, files: ExitStack) -> _Sidecar | None:
-        """Return the log or the hot journal, unless the file is complete without one."""
+        """Return the log or journal that the copy needs for its recovery, or None."""
         log = self._open_sidecar(files, "-wal")
         if log is not None and log.header:
             return log
@@ -310,7 +307,7 @@ class _Attempt:
 
 
 class _Locks:
-    """The locks that help a database to hold still.  They last from one attempt to the next."""
+    """The read locks that keep a database from changing.  They are held across retries."""
 
     def __init__(self, path: str, file: FileIO, scratch: Scratch) -> None:
         self.is_shared = False

@@ -10,13 +10,13 @@ A pass updates a mirror in one of two ways:
 
 Either way, the mirror notes which chunks must be hashed again, and which blocks a patch needs.
 
-Within those ten minutes, a state from the log alone is not checked, and neither is a comparison
-that a restart of the log explains.  Its entry names the last checked state, which pruning keeps.
-Then a comparison and a check follow, even if nothing changes.
+SQLite's check reads the whole database, so it is skipped for those ten minutes, as long as all
+changes have come through the same log.  Meanwhile, the entry names the last checked state, which
+pruning keeps.  Then a comparison and a check follow, even if nothing changes.
 
 Mirrors are a cache.  After an error, a failed check, or another program's change to a mirror, the
-pass deletes it, and makes a new copy.  Only a write during one of this process's own goes
-unnoticed, until the next comparison.
+pass deletes it, and makes a new copy.  Another program's write goes unnoticed only if it coincides
+with one of this process's, and only until the next comparison.
 """
 
 import hashlib
@@ -50,26 +50,26 @@ from uring.client.ring_files.folders.files import version_of
 from uring.utils.system.free_space import available_bytes
 
 DATABASE_BYTES_MIN = 8 << 20
-"""A smaller database's log can be as large as its file, so a mirror would save little."""
+"""The smallest database that gets a mirror.  A smaller one is copied almost as quickly."""
 IDLE_SECONDS = 3600
 """How long a database keeps its mirror after its last change, unless it still has patches."""
 COMPARISON_SECONDS = 600
 RENEWAL_DELAY_SECONDS = 600
-"""How long an unchanged database keeps its patches.  Replacing them between two bursts of writes
-would store all the chunks that they are meant to save."""
+"""How long a database must be unchanged before whole chunks replace its patches.  Doing that
+between two bursts of writes would store all the chunks that patches are meant to save."""
 FREE_SPACE_DIVISOR = 4
 SYNC_BYTES = 8 << 20
-"""The application's commits can wait for all of a new mirror that is not yet on the disk."""
+"""A new mirror is synced in such steps, because one large sync would stall the application."""
 _BACKDATE_NS = 2 * 10**9
-"""The resolution of the coarsest timestamps."""
+"""How far a mirror's mtime is set back, so that any other program's write changes it."""
 
 
 class UnusableMirror(OSError):
-    """The pass must make a new copy instead."""
+    """The mirror cannot be trusted or written, so the pass must make a fresh copy instead."""
 
 
 class _Applied(NamedTuple):
-    """The mirror equals this version of the database's file, with the start of a log applied."""
+    """What a mirror contains: this version of the database, plus ``log_size`` bytes of its log."""
 
     version: tuple[int, ...]
     log_size: int
@@ -77,28 +77,28 @@ class _Applied(NamedTuple):
 
 
 class Mirror:
-    """The methods raise OSError or sqlite3.Error.
+    """One database's mirror.  The methods raise OSError or sqlite3.Error.
 
-    Each attempt to copy the database links the mirror into the scratch folder.  The rest of the
-    pass treats that link like any other copy, and deletes it.
+    Each attempt to copy the database makes a hard link to the mirror.  The rest of the pass treats
+    that link like any other temporary copy, and deletes it.
     """
 
     def __init__(self, path: str) -> None:
         self.path = path
         self.digests: Digests = {}
-        """Those of the chunks that nothing has written to since they were hashed."""
+        """The SHA-256 of each chunk that has not been written to since it was hashed."""
         self.written = WrittenBlocks()
         self.is_checked = False
-        """Whether it has passed SQLite's check, and only the log explains the changes since."""
+        """Whether it has passed SQLite's check, and has since got only commits from the log."""
         self._compared_at = 0.0
-        """When the last comparison began that has needed a check."""
+        """When it was last compared with the whole database in order to be checked again."""
         self._audited_at = time.monotonic()
         self._log_header = b""
-        """That of the log at the last complete comparison, if there was one."""
+        """The log's header when the mirror was last compared with the whole database, or b""."""
         self._applied: _Applied | None = None
         os.close(os.open(path, os.O_CREAT | os.O_EXCL, 0o600))
         self._status = os.lstat(path)
-        """The file's status after this process's last change."""
+        """The mirror's status after this process's last change, to notice another program's."""
 
     @property
     def size(self) -> int:
@@ -110,13 +110,13 @@ class Mirror:
 
     @property
     def is_untouched(self) -> bool:
-        """Whether it is as the last pass has left it."""
+        """Whether no other program has changed the mirror since the last pass."""
         with suppress(OSError):
             return version_of(os.lstat(self.path)) == version_of(self._status)
         return False
 
     def verify(self) -> None:
-        """Notice other programs' writes during a pass, when its own links change the ctime."""
+        """Raise UnusableMirror if another program has changed or replaced the mirror."""
         found, expected = os.lstat(self.path), self._status
         if not os.path.samestat(found, expected) or found.st_mtime_ns != expected.st_mtime_ns:
             raise UnusableMirror("another program has changed the mirror")
@@ -126,7 +126,7 @@ class Mirror:
         self._status = os.lstat(self.path)
 
     def fill(self, source: FileIO, heartbeat: Heartbeat) -> None:
-        """Write a new mirror to the disk in small steps, before the pass takes any lock."""
+        """Copy the database into a new mirror, and sync it in steps.  It takes no lock."""
         with open(self.path, "rb", buffering=0) as file:
             for offset in self._update(source):
                 heartbeat()
@@ -134,14 +134,14 @@ class Mirror:
                     os.fsync(file.fileno())
 
     def link(self, path: str) -> Copy:
-        """Return the mirror as it is, without looking at the database."""
+        """Return a hard link to the mirror, without updating it from the database."""
         os.link(self.path, path)
         return Copy(path, self.size, [(0, self.size)], self.digests)
 
     def compare(
         self, source: FileIO, before_chunk: Callable[[], None], log_header: bytes = b""
     ) -> None:
-        """Make the mirror equal to what a new copy of the file would be."""
+        """Read the whole database, and write the blocks that differ to the mirror."""
         now = time.monotonic()
         if self.needs_comparison or not is_restart(self._log_header, log_header):
             self.is_checked = False
@@ -155,19 +155,19 @@ class Mirror:
         self._log_header = log_header
 
     def is_based_on(self, version: tuple[int, ...]) -> bool:
-        """Return whether a log may be applied without a comparison, if it has only grown."""
+        """Return whether the mirror has this version of the database, so its log may be enough."""
         applied = self._applied
         return not self.needs_comparison and applied is not None and applied.version == version
 
     def is_continued_by(self, log: str) -> bool:
-        """Return whether the copy of a log begins with the bytes that were applied last."""
+        """Return whether a log begins with the bytes that the mirror already has from it."""
         assert self._applied is not None
         return _digest_of(log, self._applied.log_size) == self._applied.log_digest
 
     def recover(
         self, copy: str, suffix: str, version: tuple[int, ...], heartbeat: Heartbeat
     ) -> None:
-        """Apply the sidecar of the mirror's link, which belongs to that version of the file."""
+        """Apply a copied log or journal to the mirror, of which ``copy`` is a hard link."""
         start = 0 if self._applied is None else self._applied.log_size
         applied = None
         if suffix == "-wal":
@@ -184,7 +184,7 @@ class Mirror:
         self._applied = applied
 
     def _update(self, source: FileIO) -> Iterator[int]:
-        """Yield each chunk's offset before reading it."""
+        """Make the mirror equal to ``source``.  Yield each chunk's offset before reading it."""
         size = os.fstat(source.fileno()).st_size
         with open(self.path, "r+b", buffering=0) as file:
             with self._writing():
@@ -225,7 +225,7 @@ class Mirror:
             self.digests.pop((offset, CHUNK_BYTES), None)
 
     def _forget_end(self) -> None:
-        """Keep only the digests of whole chunks, because the file may grow again with zeros."""
+        """Drop the digests at the mirror's end, where it may shrink and then grow with zeros."""
         self.digests = {
             (offset, length): digest
             for (offset, length), digest in self.digests.items()
@@ -246,11 +246,11 @@ class Mirrors:
         return database not in self._mirrors or self._mirrors[database].needs_comparison
 
     def is_pausing(self, database: str) -> bool:
-        """Return whether an unchanged database may soon need more patches."""
+        """Return whether a mirrored database has changed so recently that its patches stay."""
         return database in self._mirrors and _is_large_and_busy(database, RENEWAL_DELAY_SECONDS)
 
     def begin_round(self, folders: Iterable[str], interval: float) -> None:
-        """Keep only the mirrors that fit, and that the served vnodes' ``folders`` need."""
+        """Delete the mirrors that no busy database in ``folders`` needs, or that lack room."""
         self._is_enabled = interval < IDLE_SECONDS
         prefixes = tuple(folder + os.sep for folder in folders)
         for database, mirror in list(self._mirrors.items()):
@@ -313,7 +313,7 @@ def _is_large_and_busy(database: str, idle_seconds: float = IDLE_SECONDS) -> boo
 
 
 def _read_into(buffer: bytearray, file: FileIO, offset: int, length: int) -> None:
-    """If the file has shrunk meanwhile, the rest is zeros, like the hole in a new copy."""
+    """Read exactly ``length`` bytes into the buffer.  If the file has shrunk, pad with zeros."""
     if len(buffer) != length:
         buffer[:] = bytes(length)
     file.seek(offset)

@@ -16,7 +16,7 @@ from typing import Literal, NamedTuple
 from uring.client.ring_files.backups.child_process.scratch import HEARTBEAT_SECONDS, Heartbeat
 
 STEP_SECONDS = 300.0
-"""How long a recovery or a check may take, in addition to a second for each megabyte."""
+"""How long SQLite may take to recover or check a copy, plus a second for each megabyte."""
 _PAGE_FAULTS = b"*** in database main ***"
 """How ``quick_check`` begins its report on the pages.
 
@@ -25,7 +25,7 @@ values in some intact WITHOUT ROWID tables.
 """
 _DETAIL_LENGTH = 80
 _FAILURES = (sqlite3.Error, UnicodeDecodeError)
-"""Python raises the second if an error message quotes a schema that is not valid UTF-8."""
+"""What a query can raise.  The second comes from a message that quotes invalid UTF-8."""
 
 
 class Verdict(NamedTuple):
@@ -49,12 +49,12 @@ def recover(copy: str, heartbeat: Heartbeat) -> None:
 
 
 def check(copy: str, heartbeat: Heartbeat) -> Verdict:
-    """Raises OSError or sqlite3.Error."""
+    """Run SQLite's ``quick_check`` on a database's copy.  Raises OSError or sqlite3.Error."""
     return check_outline(copy, heartbeat) or _run(_check_pages, copy, heartbeat)
 
 
 def check_outline(copy: str, heartbeat: Heartbeat) -> Verdict | None:
-    """Read only the header and the schema.  Return None if they are in order."""
+    """Check only a database's header, size and schema.  Return None if they are intact."""
     return _run(lambda db: _check_size(db, copy) or _check_schema_table(db), copy, heartbeat)
 
 
@@ -126,7 +126,7 @@ def _code_of(error: Exception) -> int:
 
 
 def _run[T](step: Callable[[sqlite3.Connection], T], copy: str, heartbeat: Heartbeat) -> T:
-    """Run a step in a thread, because SQLite calls no progress handler for most of this work."""
+    """Run ``step`` on a database's copy in a thread, so that this one can send heartbeats."""
     deadline = time.monotonic() + STEP_SECONDS + os.path.getsize(copy) / 10**6
     db = sqlite3.connect(copy, isolation_level=None, check_same_thread=False)
     db.text_factory = bytes
@@ -158,19 +158,22 @@ _FRAME_SALTS = slice(8, 16)
 
 class Changes(NamedTuple):
     ranges: set[tuple[int, int]]
-    """The start and the end in the database of each page that the frames can write to."""
+    """The byte range in the database of each page that the log's frames contain."""
     end: int
-    """Where the last commit or the header ends.  The frames after it can still be committed."""
+    """The offset in the log at which its last commit ends, or its header if it has none."""
 
 
 def is_restart(earlier: bytes, later: bytes) -> bool:
-    """Compare two headers.  Each restart adds one to the first salt, and a new log's is random."""
+    """Return whether two headers are from the same log, which SQLite has rewound in between.
+
+    Each rewind adds one to the header's first salt, whereas a new log gets a random one.
+    """
     restarts = int.from_bytes(later[_FIRST_SALT]) - int.from_bytes(earlier[_FIRST_SALT])
     return bool(earlier) and 0 < restarts < _RESTARTS_MAX
 
 
 def used_size(descriptor: int, header: bytes) -> int:
-    """A log keeps its largest size, but frames from before its last start have other salts."""
+    """Return how much of a log is in use.  The rest has old frames, whose salts differ."""
     size = os.fstat(descriptor).st_size
 
     def is_unused(frame: int) -> bool:
@@ -182,7 +185,7 @@ def used_size(descriptor: int, header: bytes) -> int:
 
 
 def read_changes(log: str, start: int) -> Changes:
-    """Read the whole frames from ``start``, which is 0 or the ``end`` of an earlier call."""
+    """Return the pages that a log changes after ``start``, which is 0 or an earlier ``end``."""
     ranges = set()
     end = max(start, HEADER_BYTES)
     with open(log, "rb", buffering=0) as file:

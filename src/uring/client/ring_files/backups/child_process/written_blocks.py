@@ -8,24 +8,24 @@ from uring.client.ring_files.backups.shared.format import Chunk, Entry
 from uring.client.ring_files.backups.shared.patches import BLOCK_BYTES, FileDigest
 
 BLOCKS_MAX = 1 << 16
-"""Limits the memory.  After more writes than these, patches would save little."""
+"""The most written blocks to track.  It bounds the memory, and more would make patches futile."""
 
 
 class MissedWrite(OSError):
-    """The mirror has changed in a block that was not noted, so the pass must make a new copy."""
+    """The mirror has changed in a block that was not tracked, so the pass needs a fresh copy."""
 
 
 class WrittenBlocks:
-    """The blocks in which a mirror can differ from the states that were stored from it.
+    """Tracks which blocks of a mirror were written since each entry that was stored from it.
 
-    A state is known by its content, so it does not matter who has published it, or whether at all.
+    An entry is identified by its size and chunks, so it does not matter whether it was published.
     """
 
     def __init__(self) -> None:
         self.has_patches = False
-        """Whether the state that was stored last has any."""
+        """Whether the entry that was last stored from the mirror has patches."""
         self.needs_audit = False
-        """Whether the next digest must be confirmed by reading the whole mirror."""
+        """Whether :meth:`digest_of` must next read the whole mirror, to find untracked writes."""
         self._since: dict[tuple[int, tuple[Chunk, ...]], set[int]] = {}
         self._digest: FileDigest | None = None
         self._since_digest: set[int] = set()
@@ -39,23 +39,23 @@ class WrittenBlocks:
             self._digest = None
 
     def forget(self) -> None:
-        """Call it after writes to unknown blocks."""
+        """Discard what was tracked.  Call it after writing to blocks whose offsets are unknown."""
         self._since = {}
         self._digest = None
 
     def since(self, entry: Entry) -> set[int] | None:
-        """Return the blocks' offsets, or None if the entry is no known state."""
+        """Return the offsets written to since ``entry`` was stored, or None if that is unknown."""
         return self._since.get((entry.size, entry.chunks))
 
     def note_stored(self, previous: Entry | None, entry: Entry) -> None:
-        """The next pass builds on ``entry``, or if that is not published, on ``previous``."""
+        """Track writes since ``entry``, and still since ``previous``, in case publishing fails."""
         kept = None if previous is None else (previous.size, previous.chunks)
         self._since = {state: blocks for state, blocks in self._since.items() if state == kept}
         self._since[entry.size, entry.chunks] = set()
         self.has_patches = bool(entry.patches)
 
     def digest_of(self, mirror: FileIO, size: int, heartbeat: Callable[[], None]) -> str:
-        """Raises MissedWrite."""
+        """Return the mirror's :class:`FileDigest`, from the written blocks.  Raises MissedWrite."""
         if (digest := self._digest) is None:
             digest = self._digest = FileDigest.of(mirror, heartbeat)
         else:

@@ -94,7 +94,7 @@ class BucketStore(Store):
             _retry(lambda: self._client.delete(name))
 
     def sync(self, folder: str) -> None:
-        """A bucket's changes are durable once it has confirmed them."""
+        """Do nothing, because a bucket's changes are durable once it has confirmed them."""
 
     def stage(self, folder: str, number: int) -> Staging:
         return BucketStaging(self, folder)
@@ -141,7 +141,7 @@ class BucketStore(Store):
 
 
 class BucketStaging:
-    """Chunks get their final names at once.  Only pruning deletes them, as others can use them."""
+    """Uploads chunks under their final names.  A later pass can reuse them, so they stay."""
 
     _manifest: tuple[str, bytes]
 
@@ -172,12 +172,12 @@ class BucketStaging:
 
 
 def _in_turn(window: Window, name: str, size: int) -> AbstractContextManager[float]:
-    """The header and the progress files never wait, as the child sends no heartbeats meanwhile."""
+    """Wait until a transfer may start.  The header and the progress records never have to wait."""
     return window.transferring(size) if "/" in name else nullcontext(0)
 
 
 def _retry[T](call: Callable[[], T], seconds: float = RETRY_SECONDS) -> T:
-    """Repeat what obstore gives up at once, such as a 409.  Its own retries use up the time."""
+    """Retry temporary errors that obstore does not, such as a 409, for up to ``seconds``."""
     deadline = time.monotonic() + seconds
     for pause in PAUSES:
         try:
@@ -192,16 +192,16 @@ def _retry[T](call: Callable[[], T], seconds: float = RETRY_SECONDS) -> T:
 # -- requests --------------------------------------------------------------------------------------
 
 SILENCE_SECONDS = 10
-"""Two such timeouts must end before a worker takes its child for hanging."""
+"""A request's timeout.  Two of them must fit in the time after which a silent child is killed."""
 UPLOAD_SECONDS = 60
-"""A store sends nothing during an upload, so its timeout is a multiple of this, by its size."""
+"""The shortest timeout of a large upload, during which the store sends nothing."""
 SMALL_BYTES = 1 << 16
 SLOWEST_RATE = 9000
-"""In bytes per second.  A chunk gets two minutes."""
+"""The slowest upload that does not time out, in bytes per second: two minutes for a chunk."""
 SLOWDOWN = 16
-"""An upload may be this much slower than the link has recently been."""
+"""How many times slower than recent ones an upload may be before it times out."""
 TRANSFER_SECONDS = 3600
-"""This only ends a download that trickles forever."""
+"""The limit for a whole request, which only ends a download that trickles forever."""
 RETRIES: RetryConfig = {
     "max_retries": 8,
     "retry_timeout": timedelta(seconds=12),
@@ -214,12 +214,12 @@ RETRIES: RetryConfig = {
 
 
 class BucketClient:
-    """The methods raise BucketError or FileNotFoundError."""
+    """Makes single S3 requests.  The methods raise BucketError or FileNotFoundError."""
 
     def __init__(self, location: str) -> None:
         self._location = location
         self._connections: dict[float, S3Store] = {}
-        """By their timeout, which obstore cannot set for a single request."""
+        """One client for each timeout, because obstore cannot set it for a single request."""
         self._lock = threading.Lock()
 
     def list(self, folder: str) -> list[str]:
@@ -246,7 +246,7 @@ class BucketClient:
     def put(
         self, name: str, data: bytes, mode: Literal["create", "overwrite"], rate: float = 0
     ) -> None:
-        """``rate`` is the link's recent bytes per second, if they are known."""
+        """Upload an object.  ``rate``, the recent bytes per second or 0, decides the timeout."""
         with self._needing("s3:PutObject (with SSE-KMS, also kms:GenerateDataKey)"):
             connection = self._s3_with_timeout(_upload_seconds(len(data), rate))
             connection.put(name, data, mode=mode, use_multipart=False)
@@ -296,7 +296,7 @@ class BucketClient:
 
 
 def _upload_seconds(size: int, rate: float) -> float:
-    """The timeouts double, so that there are only a few different ones."""
+    """Return an upload's timeout.  It is rounded up, because each value needs its own client."""
     if size <= SMALL_BYTES:
         return SILENCE_SECONDS
     needed = size / max(SLOWEST_RATE, rate / SLOWDOWN)
@@ -310,24 +310,25 @@ def _upload_seconds(size: int, rate: float) -> float:
 # On a slow link, more of them would only starve each other, until all of them time out.
 
 TARGET_SECONDS = 4.0
-"""How long a transfer should take.  It is well below the shortest timeout."""
+"""Parallel transfers are limited so that each takes about this long, well below any timeout."""
 NARROWEST_BYTES = 1 << 16
 GROWTH = 4
-"""It is limited, because a short burst says little about a link's rate."""
+"""The largest factor by which one transfer raises the limit on parallel bytes.  A short burst says
+little about a connection's rate."""
 
 
 class Stalled(BucketError):
-    """A transfer has failed slowly, but may succeed now that the window is narrower."""
+    """A transfer has timed out, but a retry may succeed, now that fewer run in parallel."""
 
 
 class Window:
-    """One direction of a link.  Transfers begin in order, and a large one can always run alone."""
+    """Limits the bytes being uploaded, or downloaded, at a time.  One transfer can always run."""
 
     def __init__(self, limit: float) -> None:
         self._limit = limit
         self._running = 0
         self._finished = 0
-        """Like the two above, this is in bytes."""
+        """The bytes of all successful transfers so far."""
         self._waiting: deque[object] = deque()
         self._outage: BucketError | None = None
         self._changed = threading.Condition()
@@ -380,7 +381,7 @@ class Window:
             self._changed.notify_all()
 
     def _adapt(self, carried: int, seconds: float) -> None:
-        """A quick transfer never narrows the window, because it may not have filled the link."""
+        """Set the limit on parallel bytes from a transfer's rate.  A quick one never lowers it."""
         limit = carried * TARGET_SECONDS / max(seconds, TARGET_SECONDS / GROWTH)
         self._limit = max(limit, NARROWEST_BYTES if seconds > TARGET_SECONDS else self._limit)
 
@@ -398,12 +399,12 @@ _ROLES = (
     ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",),
     ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
 )
-"""obstore uses the first role that has all of its variables, and otherwise the machine's."""
+"""The variables of each way to get an IAM role.  obstore uses the first complete group."""
 SET_KEYS = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the machine a role"
 
 
 def read_client_options() -> ClientConfig:
-    """Raises BucketError.  With any option, obstore ignores all of those in the environment."""
+    """Check the ``AWS_`` variables, and return obstore's options.  Raises BucketError."""
     for name in (*_KEYS, *_REGIONS, *_ENDPOINTS, *_OTHERS, *chain(*_ROLES)):
         _check_text(name)
     _check_keys()
@@ -420,7 +421,7 @@ def read_client_options() -> ClientConfig:
 
 
 def endpoint_variable() -> str:
-    """Return the name of the one that counts, in the order of Amazon's tools."""
+    """Return the variable that sets the store's address, by the precedence of Amazon's tools."""
     return next(filter(os.environ.get, _ENDPOINTS), "AWS_ENDPOINT_URL")
 
 
@@ -429,7 +430,7 @@ def has_keys() -> bool:
 
 
 def role_variables() -> tuple[str, ...]:
-    """Return the names that select the role, or none for the machine's own role."""
+    """Return the variables that select the IAM role, or () for the machine's own role."""
     return next((names for names in _ROLES if all(map(os.environ.get, names))), ())
 
 

@@ -2,11 +2,11 @@
 
 A file's content is stored in *chunks* of up to 1 MiB, which are named by their hash, so that an
 unchanged chunk is stored only once.  A *manifest* lists one state of a vnode's files with their
-chunks.  Those of a large database can include ``patches.py``.
+chunks.  A large database's chunks can include patches, which ``patches.py`` describes.
 
 - ``backup.json``: the :class:`Header`.
 - ``worker-HASH.json``: a worker's :class:`Progress`.
-- ``VNODE/N.json``: a :class:`Manifest`.  The one with the highest number counts.
+- ``VNODE/N.json``: a :class:`Manifest`.  The one with the highest number is the newest.
 - ``VNODE/N-SHA256``: a chunk, which was first stored for the manifest N.
 - ``VNODE/N-*.tmp``: a staged chunk or manifest in a folder, or a :class:`Fence` in a bucket.
 - ``.probe``: in a bucket, the object that tests conditional PUT.
@@ -41,11 +41,11 @@ from uring.core.recipes.stored_json import decode
 FORMAT = 1
 CHUNK_BYTES = 1 << 20
 PATCH = -1
-"""A patch's offset.  Releases up to 0.19.1 reject that, whereas they would ignore a new field."""
+"""The offset that marks a chunk as a patch.  A reader without patches rejects it as invalid."""
 TENURE_GAP_SECONDS = 0.002
-"""Lets a ``--before`` in milliseconds separate two tenures, whatever their workers' clocks say."""
+"""The least time between two tenures, so that ``--before`` can choose either despite clock skew."""
 PROGRESS_SECONDS = 10.0
-"""How often a long pass writes its progress, to show others that the backup is in use."""
+"""How often a long pass writes the progress record, to show that the backup is in use."""
 
 type _Count = Annotated[int, Meta(ge=0, le=1 << 62)]
 type _Time = Annotated[float, Meta(ge=0, le=1e11)]
@@ -59,12 +59,13 @@ class Header(Struct, frozen=True):
     ring: str
     size: RunLength
     lineages: frozenset[int]
+    """The ring's IDs, which tell it from an earlier ring with the same name."""
     cluster: str = ""
-    """The *claim*: the ID of the only cluster that may write to the backup.  It can be empty."""
+    """The ID of the only cluster that may write to the backup, or "" if none is recorded."""
 
 
 class Memory(Header, frozen=True, kw_only=True):
-    """A worker's copy of the header, which can replace a damaged one, and where it was found."""
+    """The copy of the header in a worker's directory, with the backup's location as ``folder``."""
 
     folder: bytes
 
@@ -88,7 +89,7 @@ class Damage(Struct, frozen=True, gc=False):
 
     detail: str
     intact_at: _Time | None
-    """The moment of the last manifest in which a check has found no damage, if any."""
+    """The time of the last state in which the database passed SQLite's check, if any."""
 
 
 class Entry(Struct, frozen=True, omit_defaults=True, gc=False):
@@ -100,18 +101,18 @@ class Entry(Struct, frozen=True, omit_defaults=True, gc=False):
     chunks: tuple[Chunk, ...] = ()
     is_database: bool = False
     status: str = ""
-    """The live file's status before the copy.  It is empty if a change could leave it equal."""
+    """The live file's inode, size and times before the copy, or "" if too recent to trust."""
     log: str = ""
-    """The same for a database's write-ahead log, if that has any content."""
+    """A text that changes with each commit to the database's log, or "" if that was empty."""
     damage: Damage | None = None
     is_unchecked: bool = False
-    """Whether checking the database would need an extension, or a newer SQLite."""
+    """Whether the database could not be checked, as it needs an extension or a newer SQLite."""
     is_deleted: bool = False
-    """Whether this independent file stays only because a database may still refer to it."""
+    """Whether this independent file is deleted, but kept as a database may still refer to it."""
     checked_at: _Time | None = None
-    """The moment of the database's last checked state, if it has changed since."""
+    """If this copy of a database was not checked for damage, the time of the last one that was."""
     digest: str = ""
-    """The :class:`FileDigest` of an entry with patches."""
+    """If the entry has patches, a checksum of the whole file; see :class:`FileDigest`."""
 
     @property
     def patches(self) -> list[Chunk]:
@@ -129,38 +130,37 @@ class Owner(NamedTuple):
 
 
 class Manifest(Struct, frozen=True, omit_defaults=True):
-    """All files of one vnode."""
+    """One state of a vnode: all of its files and subfolders."""
 
     backup: str
     vnode: int
     number: int
     owner: Owner
     time: _Time
-    """When the last file was copied.  The manifest has no later write."""
+    """When the pass had copied its last file.  The state has no write from after this time."""
     complete_at: _Time | None
-    """When the last complete pass began, if any.  The manifest has every earlier write."""
+    """When the last complete pass began, if any.  The state has every write from before then."""
     owned_since: _Time
-    """Identifies the tenure, which lasts while the vnode keeps its worker, token and folder.
-
-    It is the time of the tenure's first manifest, but always later than that of the one before.
-    A newly damaged database, or another ``adopted_at``, also begins a tenure.
-    """
+    """When the tenure began, which identifies it.  It is always after the previous tenure's end.
+    Newly found damage in a database, or another ``adopted_at``, also begins a tenure."""
     lost_files: int
-    """How many files of the previous tenure's last manifest this tenure has begun without."""
+    """How many of the previous tenure's files were missing when this tenure began."""
     entries: dict[str, Entry]
     stale: dict[str, str]
-    """Why each file could not be copied.  It has its previous entry, or none."""
+    """The files that could not be copied, with the reasons.  They keep any previous entry."""
     lag: float = 0.0
-    """How far the :class:`BackupClock` was behind ``time``."""
+    """How many seconds the clock by which states expire (:class:`BackupClock`) was behind
+    ``time``."""
     predecessors: dict[int, _Time | None] | None = None
-    """In a bucket, the numbers of the earlier manifests, with their times if those are known."""
+    """In a bucket, the earlier manifests' numbers and times.  Any other manifest is a stray."""
     adopted_at: _Time = 0.0
-    """That of the owner's :class:`DiskSequence`, or 0 if it had none."""
+    """When the owner's root got its first sequence number, or 0.  It tells one disk from
+    another."""
     is_renewal: bool = False
     """Whether it has the previous manifest's files, and only replaces patches with whole chunks."""
 
     def follows(self, number: int, time: float) -> bool:
-        """Return False for a *stray*, which a late PUT has created under a pruned number."""
+        """Return whether that manifest is this one or a predecessor, as opposed to a stray."""
         if number == self.number:
             return time == self.time
         if self.predecessors is None:
@@ -169,7 +169,7 @@ class Manifest(Struct, frozen=True, omit_defaults=True):
 
     @property
     def moment(self) -> float:
-        """The manifest's time, but after the previous tenure even if its clock is behind."""
+        """The manifest's time, or its tenure's start if a slow clock has made that later."""
         return max(self.time, self.owned_since)
 
     @property
@@ -193,7 +193,7 @@ class Pass(NamedTuple):
 
 
 class Progress(Struct, frozen=True):
-    """A worker's last complete pass of each vnode.  An idle vnode gets no new manifest."""
+    """A worker's progress record.  It shows that an unchanged vnode's manifest is still current."""
 
     backup: str
     worker: str
@@ -203,13 +203,13 @@ class Progress(Struct, frozen=True):
     """When the record was written.  It shows that the worker runs, even if all passes fail."""
     lag: float = 0.0
     sequence: _Count = 0
-    """See ``child_process/identity.py``.  0 if the record has none."""
+    """The record's sequence number, or 0 if it has none."""
     keeps_days: bool = False
-    """Whether the worker has no ``backup_keep``, so that its daily states can make room."""
+    """Whether the worker has no ``backup_keep``, so a full backup may delete its daily states."""
 
     @property
     def has_clock(self) -> bool:
-        """Whether ``time`` and ``lag`` were stored.  The earliest records have only passes."""
+        """Whether the record has ``time`` and ``lag``.  Those of early releases lack both."""
         return bool(self.interval)
 
 
@@ -219,15 +219,15 @@ class DiskSequence(Struct, frozen=True):
     worker: str
     number: _Count
     adopted_at: _Time
-    """When the root had no number, and took the backup's.  It identifies the series of numbers."""
+    """When this root got its first sequence number.  It tells one disk from another."""
     was_damaged: bool = False
-    """Whether that was because this record was damaged."""
+    """Whether the root needed a new sequence number because this file was damaged."""
     is_explained: bool = False
-    """Whether that followed a restore, or an operator's choice after a refusal."""
+    """Whether the root lacked a sequence number because of a restore or an operator's choice."""
     has_replaced_files: bool = False
-    """Whether the root has since continued a vnode that another series had backed up."""
+    """Whether this root has continued a vnode that another disk of the worker had backed up."""
     overtaken_at: _Time | None = None
-    """The time of the record that has proven another copy of the disk, if one has."""
+    """The time of the progress record that has revealed a clone of this disk, if one has."""
 
 
 class _Sealed(Struct):
@@ -241,7 +241,7 @@ def seal(record: Struct | dict[str, object]) -> bytes:
 
 
 def unseal[T](kind: type[T], data: bytes) -> T | None:
-    """Return None if the record is damaged."""
+    """Decode a record that :func:`seal` has wrapped with a checksum.  Return None if damaged."""
     content = _intact_content(data)
     return None if content is None else decode(kind, content)
 
@@ -313,27 +313,27 @@ def check_ring(backup: str, header: Header, ring: str) -> None:
 
 
 class Fence(NamedTuple):
-    """An empty object with a staged file's name, which pruning deletes before it frees a number.
+    """An empty object in a bucket, which pruning deletes before it deletes any manifest.
 
-    So while it exists, no number above the highest in a later listing has been freed, and a
-    conditional PUT that succeeds is no stray.  That saves a large vnode a listing after each pass.
+    While it exists, nothing has been pruned, so a manifest that was just created is no stray.
+    Testing for it is cheaper than listing a large vnode after each pass.
     """
 
     name: str
     stored_at: float
-    """A late duplicate of its PUT brings it back with another time."""
+    """Its modification time.  If a late PUT recreates a deleted fence, this differs."""
 
 
 class Listed(NamedTuple):
-    """The content of a vnode's folder.  ``chunks`` and ``staged`` map names to numbers."""
+    """The files of a vnode in the backup.  ``chunks`` and ``staged`` give each one's manifest."""
 
     manifests: list[int]
     chunks: dict[str, int]
     staged: dict[str, int]
     length: int = 0
-    """How many names the listing had."""
+    """How many names the store has returned."""
     fence: Fence | None = None
-    """It was stored before the listing began."""
+    """The :class:`Fence` that was stored just before this listing, if any."""
 
     @property
     def newest(self) -> int:
@@ -360,7 +360,7 @@ class VnodeFolder:
         return listed
 
     def delete(self, names: Iterable[str]) -> None:
-        """Deletions run in parallel, but none begins before the staged files are gone."""
+        """Delete files in parallel, but staged ones first, so that nobody can publish them."""
         for _, group in groupby(sorted(names, key=_is_staged, reverse=True), _is_staged):
             for _ in self.store.transfers.map(self.store.delete, map(self._name_of, group)):
                 pass
@@ -437,7 +437,7 @@ class BackupFolder:
         return self._read_progress(_progress_name(worker))
 
     def add_progress(self, progress: Progress, previous: Progress | None = None) -> None:
-        """Keep the passes of other vnodes, which count until their next owners have made one."""
+        """Write a progress record, and keep the passes of ``previous`` for the vnodes it lacks."""
         passes = progress.passes if previous is None else previous.passes | progress.passes
         self.store.write(_progress_name(progress.worker), seal(replace(progress, passes=passes)))
 
@@ -462,7 +462,7 @@ def passes_of(vnode: int, progress: Iterable[Progress]) -> list[Pass]:
 
 
 def complete_at(manifest: Manifest, passes: Iterable[Pass]) -> float | None:
-    """Return the time before which a manifest has every write, or None if it promises nothing."""
+    """Return the time before which a manifest has every write, or None if that is unknown."""
     # A pass that came before a complete manifest can look later only through a wrong clock.
     lowest = 1 if manifest.stale else manifest.number
     latest = max((it for it in passes if lowest <= it.number <= manifest.number), default=None)

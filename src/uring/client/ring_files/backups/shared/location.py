@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 SCHEME = "s3://"
 _BUCKET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,254}")
 _PREFIX_BYTES_MAX = 900
-"""S3 allows 1,024 for a key, which must also have room for a chunk's name."""
+"""The longest prefix.  S3 allows 1,024 bytes for a key, which also has a chunk's name."""
 
 
 def is_bucket(location: str) -> bool:

@@ -39,7 +39,7 @@ def parents_of(name: str) -> Iterator[str]:
 
 
 def matches(path: str, patterns: Iterable[str]) -> bool:
-    """A pattern that matches a folder also applies to everything in it."""
+    """Return whether any pattern matches the path, or one of the folders that contain it."""
     return any(fnmatchcase(it, each) for each in patterns for it in (path, *parents_of(path)))
 
 
@@ -69,7 +69,7 @@ def _check_list(argument: str, value: Any) -> tuple[str, ...]:
 
 
 def _find_mistake(pattern: str) -> str:
-    """fnmatch accepts everything, and such a pattern would silently match nothing."""
+    """Return why a pattern would silently match nothing, or "".  fnmatch accepts anything."""
     if not pattern.isprintable() or pattern != pattern.strip():
         return "has an unprintable character, or a space at one end; remove it, or use ? for it"
     if not {"", ".", ".."}.isdisjoint(pattern.split("/")):
@@ -90,7 +90,7 @@ def _find_mistake(pattern: str) -> str:
 
 INTERVAL_SECONDS = 10
 BUCKET_INTERVAL_SECONDS = 60
-"""A bucket charges for each request."""
+"""The default interval is longer for a bucket, which charges for each request."""
 INTERVAL_SECONDS_MIN = 0.1
 INTERVAL_SECONDS_MAX = 7 * 86_400
 KEEP_SECONDS_MAX = 100 * 365 * 86_400
@@ -109,7 +109,7 @@ class BackupOptions(NamedTuple):
 def check_backup_options(
     root: str, backup: Any, interval: Any, keep: Any, patterns: Patterns
 ) -> BackupOptions | None:
-    """Do not touch the backup's folder, because a hanging mount would keep the program down."""
+    """Validate the arguments without touching the backup, whose mount could hang the start."""
     if interval is not None:
         interval = check_seconds(
             "backup_interval", interval, INTERVAL_SECONDS_MIN, INTERVAL_SECONDS_MAX

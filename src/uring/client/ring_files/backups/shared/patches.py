@@ -1,8 +1,8 @@
 """A *patch* is a chunk with some blocks of a database, each after its offset.
 
-An entry lists its patches after its other chunks, and a restore writes them in that order.  So
-scattered writes cost one object together, instead of a megabyte each.  The entry also has the
-:class:`FileDigest` of the result, because intact objects alone do not prove that they fit together.
+A restore writes a file's whole chunks, and then its patches, in the order of its entry.  So many
+scattered writes cost one small chunk, instead of a megabyte each.  The entry also has a checksum of
+the result, its :class:`FileDigest`, because intact chunks do not prove that they fit together.
 """
 
 import hashlib
@@ -15,14 +15,14 @@ from uring.client.ring_files.backups.shared.format import CHUNK_BYTES
 
 BLOCK_BYTES = 1 << 12
 BLOCKS_PER_PATCH = 255
-"""With their offsets, they are no larger than any other chunk."""
+"""The most blocks that fit into a chunk's 1 MiB together with their offsets."""
 _OFFSET_BYTES = 8
 _RECORD_BYTES = _OFFSET_BYTES + BLOCK_BYTES
 _CHECKSUM_BYTES = 4
 
 
 def make_patch(file: FileIO, offsets: Iterable[int]) -> bytes:
-    """Only the file's last block can be short, so ``offsets`` must rise."""
+    """Return a patch with these blocks.  ``offsets`` must rise, as the last block can be short."""
     descriptor = file.fileno()
     return b"".join(
         offset.to_bytes(_OFFSET_BYTES) + os.pread(descriptor, BLOCK_BYTES, offset)
@@ -31,7 +31,7 @@ def make_patch(file: FileIO, offsets: Iterable[int]) -> bytes:
 
 
 def read_patch(patch: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield each block with its offset."""
+    """Yield the offset in the file, and the content, of each block in a patch."""
     for start in range(0, len(patch), _RECORD_BYTES):
         block_start = start + _OFFSET_BYTES
         yield int.from_bytes(patch[start:block_start]), patch[block_start : start + _RECORD_BYTES]
@@ -62,7 +62,7 @@ class FileDigest:
         self._checksums = self._checksums[:length].ljust(length, b"\0")
 
     def update(self, offset: int, data: bytes) -> None:
-        """Replace whole blocks within the file."""
+        """Recompute the checksums of the whole blocks that ``data`` covers, from ``offset`` on."""
         view = memoryview(data)
         checksums = b"".join(
             zlib.crc32(view[start : start + BLOCK_BYTES]).to_bytes(_CHECKSUM_BYTES)

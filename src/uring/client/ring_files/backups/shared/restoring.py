@@ -69,13 +69,13 @@ from uring.utils.system.durable_files import replace_file, sync, sync_directory
 # -- choosing a vnode's state ----------------------------------------------------------------------
 
 ATTEMPTS = 20
-"""How often a restore starts a vnode again, because pruning has overtaken it."""
+"""How often a restore retries a vnode whose state was pruned while it was being read."""
 LAST_INTACT = math.inf
-"""As ``before``, this chooses the newest state whose manifest is neither missing nor damaged."""
+"""As the argument ``before``, this chooses the newest state with an intact manifest."""
 
 
 class Loss(NamedTuple):
-    """A tenure has begun without some files.  ``state`` was the newest in this span, with them."""
+    """A tenure began with ``files`` files missing.  ``state`` is the last one that has them."""
 
     files: int
     state: int
@@ -98,7 +98,7 @@ class Choice(NamedTuple):
     size: int
     stale: dict[str, str]
     missing: dict[str, str]
-    """Like ``stale``, for the files that have no previous entry."""
+    """The files that could not be copied and have no earlier copy either, with the reasons."""
     losses: list[Loss]
     damage: list[str]
     """The errors from reading the vnode's other manifests."""
@@ -106,11 +106,11 @@ class Choice(NamedTuple):
     damaged_databases: dict[str, Damage]
     unchecked_databases: int
     pending_checks: int
-    """How many databases have changes that their worker had not checked yet."""
+    """How many databases have changes that the worker had not yet checked for damage."""
     good_states: Mapping[str, int] = {}
     """For each damaged database, the last kept state in which a check has found it intact."""
     passed_over: int | None = None
-    """A later state whose own time is before the chosen time, so that some clock was wrong."""
+    """The number of a later state that was skipped although a wrong clock dates it earlier."""
 
 
 def read_states(folder: VnodeFolder) -> Iterator[Manifest | DamagedBackup]:
@@ -145,7 +145,7 @@ def read_states(folder: VnodeFolder) -> Iterator[Manifest | DamagedBackup]:
 
 
 def read_newest(folder: VnodeFolder, passes: Sequence[Pass], skips_damaged: bool) -> Manifest:
-    """Like :func:`choose`, without reading the earlier states unless they may be needed."""
+    """Return the vnode's newest manifest.  Only ``skips_damaged`` lets it be an earlier one."""
     if skips_damaged:
         return choose(folder, passes, LAST_INTACT)[0]
     found = next(read_states(folder), _no_manifest(folder))
@@ -168,12 +168,12 @@ def list_states(folder: VnodeFolder, passes: Sequence[Pass]) -> tuple[list[Choic
 
 
 def _moment_of(manifest: Manifest) -> float:
-    """A clock that was ahead once would otherwise hide all states of this and later tenures."""
+    """Return the time for ``--before``.  Ignore a tenure's start that lies in the future."""
     return manifest.time if manifest.owned_since > time.time() else manifest.moment
 
 
 def before_argument(moment: float) -> str:
-    """Return the ``--before`` that chooses the manifest with this moment."""
+    """Return the value of ``--before`` that chooses the state with this time."""
     later = datetime.fromtimestamp(moment + 0.75 * TENURE_GAP_SECONDS)
     return later.astimezone().isoformat(timespec="milliseconds")
 
@@ -191,7 +191,7 @@ def overtaken() -> BackupError:
 def too_old(
     backup: BackupFolder, found: float | None, promised: float, has_damage: bool
 ) -> BackupError:
-    """The text must fit in a worker's report, so it has the backup's path only once."""
+    """Return the error for a backup that ends earlier than the operator's command has shown."""
     reach = "has no complete state" if found is None else f"ends at {local_time(found)}"
     cause = "has a damaged progress file, or is" if has_damage else "is"
     command = ring_command("recover", backup.header.ring, "--from", backup.path)
@@ -205,9 +205,10 @@ def too_old(
 def choose(
     folder: VnodeFolder, passes: Sequence[Pass], before: float | None, number: int | None = None
 ) -> tuple[Manifest, Choice]:
-    """Return the newest manifest, or the last one from ``before``, or the one with ``number``.
+    """Return the newest manifest, or the last one before ``before``, or the one with ``number``.
 
-    ``passes`` must have been read first.  Raises BackupError.
+    Read ``passes`` before the call, or a newer one would look like a lost manifest.  Raises
+    BackupError.
     """
     limit = math.inf if before is None else before
     wants_newest = before is None and number is None
@@ -309,9 +310,9 @@ def _describe(
 # -- verifying and writing its files ---------------------------------------------------------------
 
 _READ_AHEAD_CHUNKS = 32
-"""Limits the memory for chunks that must wait for their turn."""
+"""How many chunks are downloaded at a time if they must be used in order.  It bounds memory."""
 _WRITE_BYTES = 1 << 16
-"""Linux caches a larger write as one piece, in which a patch's block takes three times as long."""
+"""The size of each write.  After larger ones, Linux takes three times as long to apply a patch."""
 _MISMATCH = "its chunks and patches are intact, but do not give the file that was backed up"
 
 
@@ -385,7 +386,7 @@ class Reader:
         return list_states(self.backup.vnode(vnode), passes_of(vnode, self._progress))
 
     def write_record(self, root: str, vnodes: Iterable[int]) -> None:
-        """Tell the worker that will use ``root`` where its files come from."""
+        """Write the file that tells a worker which backup and vnodes ``root`` was restored from."""
         activity = activity_of(self.backup, self._progress)
         record = Restored(activity, self.backup.header.size, tuple(vnodes))
         replace_file(os.path.join(root, RESTORED_NAME), record.encode().encode())
@@ -412,7 +413,7 @@ class Reader:
         self.write_ordered(self.read_ordered(vnode, order, groups), order, target)
 
     def write_ordered(self, manifest: Manifest, order: Order, target: str) -> None:
-        """Write the files of an order into an empty folder, within the disk's reserve."""
+        """Write an order's files into an empty folder.  Fail if the disk would get too full."""
         folder = self.backup.vnode(manifest.vnode)
         entries = manifest.entries.values()
         size = sum(min(each.size, len(each.chunks) * CHUNK_BYTES) for each in entries)
@@ -434,7 +435,7 @@ class Reader:
         return self._verify(self.backup.vnode(vnode), manifest, {})
 
     def read_ordered(self, vnode: int, order: Order, groups: Patterns = NO_PATTERNS) -> Manifest:
-        """Return the entries that an order loads.  ``groups`` are the worker's patterns."""
+        """Return a manifest with only the entries that an order loads, less excluded files."""
         folder = self.backup.vnode(vnode)
         if not order.manifest:
             return self._read_newest(folder, order)
@@ -450,7 +451,7 @@ class Reader:
         return replace(manifest, entries=entries)
 
     def _read_newest(self, folder: VnodeFolder, order: Order) -> Manifest:
-        """Raise BackupError unless the state has every write that the command has promised."""
+        """Return the newest manifest.  Raises BackupError if it is older than the order expects."""
         promised = order.complete_at or 0
         for is_repeated in False, True:
             if is_repeated:  # an idle vnode's time may have risen since this reader was created
@@ -485,7 +486,7 @@ class Reader:
         return choice, list(dict.fromkeys(damage))
 
     def read_digest(self, vnode: int, entry: Entry) -> str:
-        """Return the :class:`FileDigest` of a database's objects.  Raises DamagedBackup."""
+        """Return the checksum of the file that an entry's chunks give.  Raises DamagedBackup."""
         digest = FileDigest(entry.size)
         for offset, data in self._read_in_order(self.backup.vnode(vnode), entry.chunks, entry.size):
             digest.update(offset, data)
@@ -515,7 +516,7 @@ class Reader:
     def _find_damage(
         self, folder: VnodeFolder, manifest: Manifest, faults: dict[str, str]
     ) -> Iterator[str]:
-        """``faults`` has the result for each chunk that was read, so that none is read twice."""
+        """Yield a state's damage.  ``faults`` caches each chunk's result, so none is read twice."""
         try:
             _paths_of(folder, manifest, os.path.realpath(folder.path))
         except DamagedBackup as error:
@@ -551,7 +552,7 @@ class Reader:
     def _read_in_order(
         self, folder: VnodeFolder, chunks: Sequence[Chunk], size: int
     ) -> Iterator[tuple[int, bytes]]:
-        """Yield the writes that give a file of that size.  Raises DamagedBackup."""
+        """Yield each offset and data to write to a file of that size.  Raises DamagedBackup."""
         for batch in batched(chunks, _READ_AHEAD_CHUNKS, strict=False):
             contents = list(folder.store.transfers.map(partial(self._read, folder), batch))
             for chunk, content in zip(batch, contents, strict=True):
@@ -559,7 +560,7 @@ class Reader:
                 yield from ((at, data[: size - at]) for at, data in writes if at < size)
 
     def _apply_patches(self, folder: VnodeFolder, entry: Entry, path: str) -> str:
-        """Complete a file that has its other chunks, and verify it.  Return its damage, or ""."""
+        """Write the patches into a restored file, and verify it.  Return its damage, or ""."""
         try:
             with open(path, "r+b") as file:
                 for offset, block in self._read_in_order(folder, entry.patches, entry.size):
@@ -575,7 +576,7 @@ class Reader:
     def _write(
         self, folder: VnodeFolder, manifest: Manifest, target: str, skips_damaged: bool
     ) -> dict[str, str]:
-        """Return the damage by file.  Unless ``skips_damaged``, stop at the first."""
+        """Write a state's files, and return the damaged ones, or the first if none is skipped."""
         damaged = {}
         paths = _paths_of(folder, manifest, target)
         files = {name: manifest.entries[name] for name in manifest.files}
@@ -625,7 +626,7 @@ def _without(choice: Choice, manifest: Manifest, damaged: Mapping[str, str]) -> 
 
 
 def _newest_first(entries: Mapping[str, Entry]) -> list[tuple[str, Chunk]]:
-    """The chunks that have changed last are the first that a running worker replaces and prunes."""
+    """Return each file's chunks, the newest first, because pruning deletes those soonest."""
     chunks = [(name, chunk) for name, entry in entries.items() for chunk in entry.chunks]
     return sorted(chunks, key=lambda each: -each[1].number)
 
@@ -652,7 +653,7 @@ SILENT_INTERVALS = 3
 
 
 def activity_of(backup: BackupFolder, progress: Collection[Progress]) -> str:
-    """Return a text that changes in each round of each worker.  No clocks need to agree."""
+    """Return a hash that changes whenever any worker finishes a round.  It needs no clock."""
     header = backup.header
     parts = [
         header.id.encode(),
@@ -663,7 +664,7 @@ def activity_of(backup: BackupFolder, progress: Collection[Progress]) -> str:
 
 
 def _without_new_fields(progress: Progress) -> bytes:
-    """A restore stores the hash for a worker, and either one can lack these fields."""
+    """Encode a record without two fields, so that every release computes the same hash."""
     fields = asdict(progress)
     del fields["sequence"], fields["keeps_days"]
     return seal(fields)
@@ -672,9 +673,9 @@ def _without_new_fields(progress: Progress) -> bytes:
 def silence_needed(
     backup: BackupFolder, progress: Collection[Progress], usual_interval: float
 ) -> float:
-    """Return the seconds without activity after which nobody uses the backup.
+    """Return how many seconds without a new progress record prove that no worker is running.
 
-    A progress file outlives its worker, so only those who have last backed up some vnode count.
+    A record outlives its worker, so only the intervals of the vnodes' last writers count.
     """
     waits = {
         each.worker: max(SILENT_SECONDS, SILENT_INTERVALS * (each.interval or usual_interval))
@@ -689,9 +690,6 @@ def silence_needed(
 
 
 def last_writer(folder: VnodeFolder) -> str | None:
-    """Return None if it could be anybody.
-
-    The progress files cannot tell, because they lack incomplete passes, and clocks can differ.
-    """
+    """Return the worker that made a vnode's newest manifest, or None if that is unknown."""
     newest = next(read_states(folder), None)
     return newest.owner.worker if isinstance(newest, Manifest) else None

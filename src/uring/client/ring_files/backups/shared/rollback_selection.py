@@ -19,9 +19,9 @@ class Tree(NamedTuple):
     files: Set[str] = frozenset()
     folders: Set[str] = frozenset()
     is_database: Callable[[str], bool] = lambda path: False
-    """Only ``files`` are passed to this function, and only if the answer matters."""
+    """Tells whether one of ``files`` is a database.  It may read the file, so call it sparingly."""
     others: Set[str] = frozenset()
-    """Links, special files and unlisted folders.  No backup has them, so they always stay."""
+    """Links, special files, and excluded or unreadable folders.  A swap never moves them."""
 
     @classmethod
     def of(cls, manifest: Manifest) -> Tree:
@@ -39,14 +39,14 @@ class Tree(NamedTuple):
 
 
 class Selection(NamedTuple):
-    """The ``patterns`` of ``--file``, of which none means everything, and the worker's own."""
+    """What a rollback replaces: the matches of ``--file``, or all, less what ``groups`` exclude."""
 
     patterns: tuple[str, ...] = ()
     groups: Patterns = Patterns()
 
     @classmethod
     def of(cls, order: Order, groups: Patterns) -> Selection:
-        """A recovery sets even excluded files aside, because they belong to another history."""
+        """Return what an order replaces.  Unlike a rollback, a recovery includes excluded files."""
         return cls(order.files, groups if order.kind == "rollback" else Patterns())
 
     def includes(self, path: str) -> bool:
@@ -54,7 +54,7 @@ class Selection(NamedTuple):
         return is_matched and self.groups.group_of(path) != "excluded"
 
     def incoming(self, wanted: Tree) -> Tree:
-        """Return the part of an earlier state that comes back, with the folders that lead to it."""
+        """Return the selected files of the ``wanted`` state, with the folders that contain them."""
         selected = self._select(wanted, wanted)
         folders = (selected - wanted.files) | _parents(selected)
         return Tree(selected & wanted.files, folders, wanted.is_database)
@@ -65,16 +65,16 @@ class Selection(NamedTuple):
         return selected - _parents(current.paths - selected)
 
     def find_obstacles(self, current: Tree, incoming: Tree) -> set[str]:
-        """Return what stays, although something else would take its place, or become its log."""
+        """Return the paths that stay, but clash with an incoming one or would get its sidecar."""
         staying = current.paths - self.outgoing(current, incoming)
         shared_folders = current.folders & incoming.folders
         leaders = {self._leader_of(it, current, incoming) for it in incoming.files}
         return (staying & (incoming.paths | leaders)) - shared_folders
 
     def find_companions(self, current: Tree, wanted: Tree) -> dict[str, str]:
-        """Map each file that would be left out of its set to the selected file that needs it.
+        """Map each unselected file of the set to a selected one that it seems to belong to.
 
-        Of two such files, one has a suffix in addition to the other's name, like ``7.duckdb.wal``.
+        Two files belong together if one's name is the other's plus a suffix, like ``7.duckdb.wal``.
         """
 
         def is_in_set(path: str) -> bool:
@@ -97,9 +97,9 @@ class Selection(NamedTuple):
         return {*files, *filter(self.includes, tree.folders)}
 
     def _leader_of(self, path: str, tree: Tree, incoming: Tree) -> str:
-        """Return a sidecar's database, and any other file itself.
+        """Return the path that decides whether a file is selected: its database, or its own.
 
-        A stale log would corrupt a database that returns, even if its own is damaged or gone.
+        An old log would corrupt a restored database, so it leaves even if its own database is gone.
         """
         database = database_of(path)
         if not database:
@@ -119,6 +119,6 @@ def _parents(paths: Set[str]) -> set[str]:
 
 
 def _stems_of(path: str) -> Iterator[str]:
-    """A suffix begins with punctuation, so ``70`` has nothing to do with ``7``."""
+    """Yield the path cut off before each punctuation mark in its name: ``7`` for ``7.wal``."""
     ends = range(path.rfind("/") + 2, len(path))
     return (path[:end] for end in ends if not path[end].isalnum())

@@ -29,7 +29,7 @@ from uring.utils.system.durable_files import STAGED_SUFFIX, sync, sync_directory
 
 
 class Staging(Protocol):
-    """The new chunks of one manifest, and that manifest.  The methods raise BackupError."""
+    """Collects a manifest and its new chunks until it is published.  Methods raise BackupError."""
 
     def add_chunk(self, name: str, data: bytes) -> None: ...
 
@@ -42,7 +42,7 @@ class Staging(Protocol):
 
 
 class Store(ABC):
-    """Names are relative, with "/" between their parts.  Any thread can call the methods.
+    """A folder or a bucket.  Names are relative, with "/".  Any thread can call the methods.
 
     They raise FileNotFoundError only if the name certainly does not exist, so that an outage never
     looks like damage.  Other failures raise BackupError or OSError.
@@ -51,25 +51,26 @@ class Store(ABC):
     is_remote = False
     """Whether each request takes time and costs money."""
     has_late_writes = False
-    """Whether a write can take effect at any later time, even after its retry has."""
+    """Whether a write that has timed out can still take effect, at any later time."""
     remember_seconds = 0.0
-    """How long a vnode's owner may rely on what it has read."""
+    """How long a vnode's owner may cache a listing or a manifest from this store."""
     prune_seconds = 0.0
     """How often a vnode that keeps changing is pruned."""
     page_names = math.inf
     """How many names one request of a listing returns."""
     advice: str
-    """The remedy that a message suggests if the backup is not there."""
+    """What an error message tells the operator to check if the backup is not found."""
 
     def __init__(self, location: str, heartbeat: Callable[[], None], threads: int) -> None:
         self.location = location
         self.heartbeat = heartbeat
         self.transfers = Pool(threads, heartbeat, backlog=threads // 2)
-        """For single files.  Its limit also bounds the memory for chunks."""
+        """The threads that transfer single files.  Their number also bounds the memory for
+        chunks."""
         self.tasks = Pool(threads, heartbeat, backlog=threads // 2)
-        """For the work on a whole vnode, which can wait for transfers."""
+        """The threads for work on a whole vnode.  They are separate, as they wait for transfers."""
         self.cleanups = Pool(threads // 4, heartbeat, backlog=SIZE_MAX)
-        """Like ``tasks``, for work that nothing waits for."""
+        """The threads for pruning, which nothing waits for."""
 
     def path_of(self, name: str) -> str:
         return f"{self.location}/{name}"
@@ -213,14 +214,14 @@ class FolderStore(Store):
 
 
 class FolderStaging:
-    """Deleting the staged files keeps a paused worker from publishing them."""
+    """Stages a pass in temporary files.  If another worker deletes them, publishing fails."""
 
     def __init__(self, store: FolderStore, folder: str, number: int) -> None:
         self._store = store
         self._path = store.path_of(folder)
         self._number = number
         self._staged: dict[str, str] = {}
-        """The current path of each file, by its name.  The manifest comes last."""
+        """The temporary path of each file, by its final name.  The manifest comes last."""
 
     def add_chunk(self, name: str, data: bytes) -> None:
         self._staged[name] = self._write(data)
@@ -267,7 +268,7 @@ class FolderStaging:
 
 @contextmanager
 def _writing_to(backup: str) -> Iterator[None]:
-    """Say that an error is the backup's, and not that of the worker's own disk."""
+    """Turn an OSError into a BackupError that names the backup, not the worker's own disk."""
     try:
         yield
     except OSError as error:
@@ -300,9 +301,9 @@ _RESULTS_PER_THREAD = 8
 
 
 class Pool:
-    """Without threads, it runs each call immediately.  A call must not wait for its own pool.
+    """A thread pool.  Without threads, it runs calls inline.  No call may wait for its own pool.
 
-    :param heartbeat: It is also called during a wait, so the work needs timeouts of its own.
+    :param heartbeat: It is called during every wait, so the calls need timeouts of their own.
     :param backlog: How many calls can wait for a thread before :meth:`submit` blocks.
     """
 
@@ -329,7 +330,7 @@ class Pool:
         return self.result(self.submit(call))
 
     def map[T, R](self, call: Callable[[T], R], items: Iterable[T]) -> Generator[R]:
-        """Yield the results in order.  Once the generator has ended, none of its calls runs."""
+        """Yield the results in order.  Closing the generator cancels or awaits the other calls."""
         pending: deque[Future[R]] = deque()
         limit = _RESULTS_PER_THREAD * self._threads
         try:

@@ -32,15 +32,15 @@ from uring.utils.runtime.monkey_patching import for_threads
 
 PROGRAM = "uring.client.ring_files.backups.copier"
 DATABASE_SECONDS = 2.0
-"""How long the child may hold a database without progress.  Writers may be waiting for it."""
+"""How long the child may be silent while it has a database's lock, which can block writers."""
 STALL_SECONDS = 30.0
-"""How long it may otherwise go without progress."""
+"""How long the child may be silent while it has no lock, before the worker kills it."""
 EXIT_SECONDS = 1.0
 _DECODER: msgspec.json.Decoder[Reply] = msgspec.json.Decoder(Reply)
 
 
 class Child:
-    """Only :meth:`kill` can be called from a second thread."""
+    """The worker's connection to its child.  Only :meth:`kill` is safe in a second thread."""
 
     def __init__(self, options: BackupOptions, directory: str) -> None:
         self.on_last_resort: Callable[[str], None] = lambda path: None
@@ -71,7 +71,7 @@ class Child:
             raise BackupError(f"its child process cannot be started: {error}") from error
 
     def call[R: Message](self, request: Request, kind: type[R]) -> R:
-        """Return the reply.  Raises BackupError."""
+        """Send a request, and wait for its reply, which is of that kind.  Raises BackupError."""
         assert self._socket_and_replies is not None
         connection, replies = self._socket_and_replies
         reply: Reply = Working(holds_database=False)
@@ -130,7 +130,7 @@ _POLL_SECONDS = 0.002
 
 
 class Process:
-    """The module must close the descriptors that it has inherited.  Raises OSError."""
+    """Runs ``python -m module``, which must close inherited descriptors.  Raises OSError."""
 
     def __init__(self, module: str, arguments: Iterable[object], standard_input: int) -> None:
         python = interpreter()

@@ -1,4 +1,4 @@
-"""The :class:`BackupSource` of a ``FolderStorage``: the steps of a recovery or a rollback.
+"""Carries out an order for a ``FolderStorage``: loads a vnode's files from the backup.
 
 A child process of its own downloads the files, so that a load never waits for a pass.  This process
 then swaps them for the vnode's current files.
@@ -125,11 +125,11 @@ class FolderSource:
 KEEP_SECONDS = 30.0
 OUTCOMES_MAX = 16
 NAMES_LENGTH = 16_000
-"""Keeps the worker's report small.  The operator finds the remaining names on its disk."""
+"""How many characters of set-aside files' names a report lists, so that it stays small."""
 
 
 class Outcomes:
-    """Threads note the outcomes, and the event loop reads them."""
+    """The results of recent rollbacks.  Threads add them, and the event loop reports them."""
 
     def __init__(self) -> None:
         self._by_vnode: dict[int, tuple[float, RollbackOutcome]] = {}

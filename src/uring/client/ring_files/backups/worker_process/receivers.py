@@ -17,7 +17,7 @@ from uring.errors import UringError
 POLL_SECONDS = 0.1
 SLOW_POLL_SECONDS = 1.0
 START_SECONDS = 10.0
-"""How long a new worker may need to open the backup.  Afterwards, the wait is a problem."""
+"""How long a move waits for its target to open the backup, before that is reported."""
 
 
 def writes_to(report: WorkerReport | None, backup: str) -> bool:
@@ -31,8 +31,9 @@ def writes_to(report: WorkerReport | None, backup: str) -> bool:
 
 
 class Receivers:
-    """:param get_backup: Returns the ID of this worker's backup, "" without one, or None until
-    that is known.
+    """Tells which workers may receive this one's vnodes: those with the same backup.
+
+    :param get_backup: Returns this worker's backup's ID, "" if it has none, or None if unknown.
     """
 
     def __init__(self, resources: Resources, get_backup: Callable[[], str | None]) -> None:
@@ -40,7 +41,7 @@ class Receivers:
         self._get_backup = get_backup
         self._problems = resources.problems(STUCK_HANDOFF, "stuck")
         self._confirmed: dict[int, str] = {}
-        """The backup that each target was seen to write to, by the target's lease."""
+        """The ID of the backup that each move's target has reported, by the target's lease."""
         self._waiting_since: dict[int, float] = {}
         self._read_at = -math.inf
 
@@ -57,7 +58,7 @@ class Receivers:
         return POLL_SECONDS if waited < START_SECONDS else SLOW_POLL_SECONDS
 
     async def review(self, session: Session) -> None:
-        """Read the reports of the targets for which vnodes wait, if that is due."""
+        """Find out which backup the targets of waiting moves use, from their status reports."""
         now = self._resources.runtime.seconds()
         targets = _find_targets(session)
         self._confirmed = {it: self._confirmed[it] for it in targets if it in self._confirmed}
