@@ -104,6 +104,18 @@ METRICS = {
     "backup_child_mb": "Peak memory of the backup's child process, in MB",
     "backup_idle_percent": "Percentage of a core that the backup uses without writes",
     "backup_idle_growth": "CPU time without writes for ten times the files, as a ratio",
+    **{
+        f"idle_{name}_{size}_cpu": f"CPU seconds per minute of {subject}, with {size} vnodes"
+        for name, subject in {
+            "plain": "an idle worker without a backup",
+            "empty": "a worker and its backup of empty vnodes",
+            "files": "a worker and its backup of an unchanged file in each vnode",
+            "databases": "a worker and its backup of an open, unchanged database in each vnode",
+            "busy": "a worker and its backup of one busy database among unchanged ones",
+            "nodes": "the nodes for five rings",
+        }.items()
+        for size in (16, 256)
+    },
     "backup_first_seconds": "Time of the first backup, in seconds",
     "backup_first_growth": "Time of the first backup of ten times the files, as a ratio",
     "restore_seconds": "Time of uring ring restore, in seconds",

@@ -149,9 +149,14 @@ class Site(ExitStack):
     """A new ring, and the files of its only worker."""
 
     def __init__(
-        self, library: Library, interval: float = WRITE_INTERVAL_SECONDS, reconnects: bool = False
+        self,
+        library: Library,
+        interval: float = WRITE_INTERVAL_SECONDS,
+        reconnects: bool = False,
+        size: int = VNODES,
     ) -> None:
         super().__init__()
+        self._size = size
         self._interval = interval
         self._query = ""
         self._reconnects = reconnects
@@ -171,7 +176,7 @@ class Site(ExitStack):
         return self._backup
 
     def fill(self, quiet: int, busy: int, busy_rows: int = BUSY_ROWS) -> None:
-        self._ring.create(VNODES)
+        self._ring.create(self._size)
         self._backup.mkdir()
         for number in range(busy + quiet):
             is_busy = number < busy
@@ -258,7 +263,7 @@ class Site(ExitStack):
 
     def wait_for_first_backup(self) -> float:
         """Return its duration, from the files' times, because the worker's reports lag behind."""
-        folders = [self._backup / str(vnode) for vnode in range(VNODES)]
+        folders = [self._backup / str(vnode) for vnode in range(self._size)]
 
         def is_complete() -> bool:
             return self.age() is not None and all(any(each.glob("*.json")) for each in folders)

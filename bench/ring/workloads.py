@@ -9,6 +9,7 @@ from bench.ring.backups import back_up_many, back_up_reconnecting
 from bench.ring.bucket_backups import back_up_to_bucket
 from bench.ring.bucket_loading import load_from_bucket
 from bench.ring.files import move_files
+from bench.ring.idle_backups import back_up_idle
 from bench.ring.recovery import recover_lost
 from bench.ring.redis_cluster import Redis
 from bench.ring.valkey_cluster import Valkey
@@ -151,6 +152,7 @@ def join(library: Library, rows: int) -> Figures:
 
 BACKUP_WORKLOADS: dict[str, Callable[[Library, int], Figures]] = {
     "ring-backup-many": back_up_many,
+    "ring-backup-idle": back_up_idle,
     "ring-backup-200mb-reconnect": partial(back_up_reconnecting, megabytes=200),
     "ring-backup-2gb-reconnect": partial(back_up_reconnecting, megabytes=2000),
 }
