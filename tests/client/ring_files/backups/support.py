@@ -17,7 +17,13 @@ from twisted.internet.task import Clock
 from tests.client.ring_files.folders.support import FolderTestCase, content, fill
 from uring.client.named_rings.backup_hook import backup_hook_of
 from uring.client.named_rings.errors import BackupError
-from uring.client.ring_files.backups.child_process import capture, identity, pruning, sqlite_copies
+from uring.client.ring_files.backups.child_process import (
+    capture,
+    identity,
+    idle_vnodes,
+    pruning,
+    sqlite_copies,
+)
 from uring.client.ring_files.backups.child_process import main as main_module
 from uring.client.ring_files.backups.child_process import manifests as manifests_module
 from uring.client.ring_files.backups.child_process.main import Copier
@@ -206,14 +212,10 @@ class BackupTestCase(FolderTestCase):
             manifests_module,
             capture,
             identity,
+            idle_vnodes,
             main_module,
-            capture,
-            capture,
-            capture,
             sqlite_copies,
             restoring,
-            manifests_module,
-            identity,
         ):
             self.patch(module, "time", fake_time)
         self.patch(files_module, "TICK_SECONDS", 0.005)

@@ -6,7 +6,8 @@ what is backed up, and a child process does the copying.
 
 A changed file goes through these steps:
 
-1. ``worker_process/rounds.py`` asks for a pass of its vnode, through ``child_connection.py``.
+1. ``worker_process/rounds.py`` asks for a pass of its vnode, through ``child_connection.py``,
+   unless ``child_process/idle_vnodes.py`` has found the vnode unchanged.
 2. ``child_process/main.py`` receives the request, once ``identity.py`` has approved the backup.
 3. ``capture.py`` notices the change, and copies the file to ``scratch.py``.  For a database, it
    uses ``sqlite_copies.py``, and for a large, busy one, ``patching.py``.

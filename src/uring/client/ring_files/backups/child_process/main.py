@@ -21,6 +21,7 @@ from uring.client.named_rings.errors import BackupError, BucketError, CopiedDisk
 from uring.client.ring_files.backups.child_process.capture import Capture
 from uring.client.ring_files.backups.child_process.downloading import Downloader
 from uring.client.ring_files.backups.child_process.identity import Identity, Sequence
+from uring.client.ring_files.backups.child_process.idle_vnodes import IdleCheck, Settings
 from uring.client.ring_files.backups.child_process.manifests import (
     LatestManifestCache,
     ManifestWriter,
@@ -115,6 +116,7 @@ class Copier:
         self._id = ""
         self._staged: ManifestWriter | None = None
         self._vnodes: dict[int, OwnedVnode] = {}
+        self._idle_checks: dict[int, IdleCheck] = {}
         self._loaded: set[int] = set()
         """The vnodes that this child has downloaded, so their files are not from another disk."""
         self._publishing: dict[int, Future[None]] = {}
@@ -197,7 +199,20 @@ class Copier:
             self._is_local(),
             self._try_deleting(),
             self._sequence_of(request.peer),
+            self._find_unchanged(request),
         )
+
+    def _find_unchanged(self, request: Open) -> dict[int, int]:
+        unchanged = {}
+        for vnode, mapped in request.may_skip.items():
+            self._recall(vnode, request.owners[vnode])
+            check = self._idle_checks[vnode]
+            if check.is_idle(self._settings_of(mapped)):
+                unchanged[vnode] = check.number
+        return unchanged
+
+    def _settings_of(self, mapped: list[str]) -> Settings:
+        return Settings(self._opening.patterns.exclude, mapped, self._sequence.adopted_at)
 
     def _open_backup(self, request: Open) -> BackupFolder:
         try:
@@ -253,9 +268,13 @@ class Copier:
     def _stage(self, request: Stage) -> Staged:
         assert request.vnode not in self._publishing
         vnode = self._recall(request.vnode, request.owner)
+        idle_check = self._idle_checks[request.vnode]
+        idle_check.begin_pass()
         writer = vnode.begin_manifest()
         try:
-            return self._capture(request, writer, vnode)
+            manifest, is_new = self._capture(request, writer, vnode)
+            idle_check.end_pass(manifest, is_new, self._settings_of(request.mapped))
+            return self._describe(manifest, is_new)
         except BackupError:
             vnode.clean_up(writer)
             raise
@@ -277,9 +296,15 @@ class Copier:
                 self._sequence.check,
                 self._warn,
             )
+            self._idle_checks[vnode] = IdleCheck(
+                self._folder_of(vnode), vnode, self._vnodes[vnode], self._store, self._heartbeat
+            )
         return self._vnodes[vnode]
 
-    def _capture(self, request: Stage, writer: ManifestWriter, vnode: OwnedVnode) -> Staged:
+    def _capture(
+        self, request: Stage, writer: ManifestWriter, vnode: OwnedVnode
+    ) -> tuple[Manifest, bool]:
+        """Return the manifest with the vnode's files, and whether it is a newly staged one."""
         capture = Capture(
             self._folder_of(request.vnode),
             request,
@@ -299,9 +324,9 @@ class Copier:
             writer.stage_again(writer.previous, manifest.complete_at)
         else:
             writer.check_latest()
-            return self._describe(writer.previous, is_new=False)
+            return writer.previous, False
         self._staged = writer
-        return self._describe(manifest, is_new=True)
+        return manifest, True
 
     def _folder_of(self, vnode: int) -> str:
         return os.path.join(self._root, str(vnode))

@@ -78,11 +78,12 @@ class LatestManifestCache:
         self._packed = b""
         """The compressed JSON.  As objects, all vnodes' manifests would take ten times the
         memory."""
-        self._expires_at = -math.inf
+        self.expires_at = -math.inf
+        """When the backup must be listed again.  It changes with each listing."""
 
     @property
     def is_valid(self) -> bool:
-        return bool(self._packed) and time.monotonic() < self._expires_at
+        return bool(self._packed) and time.monotonic() < self.expires_at
 
     def read(self) -> LatestManifest:
         if self.is_valid:
@@ -104,14 +105,14 @@ class LatestManifestCache:
         latest = latest._replace(listed=listed._replace(chunks=usable, staged={}))
         self._packed = zlib.compress(msgspec.json.encode(latest), zlib.Z_BEST_SPEED)
         if not latest.is_inferred:  # only a listing shows that the chunks still exist
-            self._expires_at = next_look_at(self._folder)
+            self.expires_at = next_look_at(self._folder)
 
     def clear(self) -> None:
         """Empty the cache, but keep its expiry time for the next :meth:`remember`."""
         self._packed = b""
 
     def forget(self) -> None:
-        self._expires_at = -math.inf
+        self.expires_at = -math.inf
 
 
 # -- writing the next one --------------------------------------------------------------------------
@@ -282,6 +283,11 @@ class OwnedVnode:
     def may_prune(self) -> bool:
         """Whether an unchanged vnode may be pruned now.  In a bucket, that is about hourly."""
         return time.monotonic() >= self._prune_at
+
+    @property
+    def needs_pruning(self) -> bool:
+        """Whether a pass would delete earlier states now, even if it found no change."""
+        return self.may_prune and (self._pruner.is_due or bool(self._pruner.retired))
 
     def begin_manifest(self) -> ManifestWriter:
         is_known = self.cache.is_valid

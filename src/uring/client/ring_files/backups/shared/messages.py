@@ -46,6 +46,8 @@ class Open(Message, frozen=True):
     """Each served vnode's owner, so that the child can read their manifests in parallel."""
     peer: str = ""
     """Another worker whose sequence number the child should read from the backup, or ""."""
+    may_skip: dict[int, list[str]] = {}
+    """The vnodes that need no pass if they are unchanged, each with the worker's mapped files."""
 
 
 class Opened(Message, frozen=True):
@@ -59,6 +61,8 @@ class Opened(Message, frozen=True):
     """Why the bucket refuses deletions, so that it cannot be pruned, or ""."""
     peer_sequence: int | None = None
     """The sequence number of ``Open.peer``, 0 if it has none, or None if it cannot be read."""
+    unchanged: dict[int, int] = {}
+    """The unchanged vnodes of ``Open.may_skip``, each with its newest manifest's number."""
 
 
 class Stage(Message, frozen=True):
