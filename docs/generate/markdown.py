@@ -9,7 +9,7 @@ _CODE = re.compile(
     | (?<![\w-])--[a-z][a-z-]*(?:\ (?:text|json|\w+=\w+)\b)?  # an option, and its value
     | \bURING_[A-Z_]+
     | \{".*?\}                          # JSON
-    | (?:\?|\b[a-z]+://|[\w./-]*<)\S*[^\s.,;]  # Markdown would make links or tags of these
+    | (?:\?|\b[a-z][a-z+]*://|[\w./-]*<)\S*[^\s.,;]  # Markdown would make links or tags of these
     """,
     re.VERBOSE,
 )

@@ -185,8 +185,9 @@ def accept(
     """Let WORKER join once with an outdated or new directory, or one from another cluster.
 
     This gives up the writes that the disk lacks, so the command asks first.  Take the ID from the
-    error with which the worker was refused.  With a new directory, its vnodes then wait for
-    `uring ring recover --force`.  With one from another cluster, all vnodes do.
+    error with which the worker was refused.  If its directory is new, its vnodes are then suspended
+    until `uring ring recover --force`.  If the directory comes from another cluster, the whole ring
+    is suspended.
     """
     summary = read_summary(client, name)
     if any(it["alive"] and it["name"] == worker for it in summary["workers"]):
