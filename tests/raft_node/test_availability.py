@@ -89,7 +89,7 @@ class MemberTests(ServingTestCase):
         follower.replicate(3)
         roles: list[str] = []
         follower.replicate()
-        roles.append(follower.node.serving.role())
+        roles.append(follower.node.availability.role())
         follower.confirm()
         self.assertEqual((roles, follower.node.engine.is_current()), (["Follower"], True))
 
@@ -116,10 +116,10 @@ class MemberTests(ServingTestCase):
         """A node whose id another one has now is told so when it looks for its leader."""
         follower = self.follower()
         follower.serve()
-        follower.node.serving.on_removed()
+        follower.node.availability.on_removed()
         self.assertEqual(follower.node.engine.status()["role"], "Follower")
         follower.harness.pass_time(3 * ELECTION)
-        follower.node.serving.on_removed()
+        follower.node.availability.on_removed()
         self.refused(follower, "any more", "127.0.0.1:8081")
 
     def reports_of_a_leader(self) -> dict[int, Report]:
@@ -362,7 +362,7 @@ class TokenTests(ServingTestCase):
         self.assertEqual([type(answer) for answer in answers["none"]], [Unauthorized])
         self.assertEqual((answers["lease"], answers["read"]), (Lease, None))
         self.assertIsNone(self.harness.directory.state.get(b"klost"))
-        self.assertEqual(node.proposals.waiting, 0)
+        self.assertEqual(node.command_batches.waiting, 0)
         self.assertEqual(len(tokens.load(self.tokens())), 1)
 
     def test_outcome_of_a_batch_that_is_on_its_way(self) -> None:

@@ -66,7 +66,7 @@ class BootstrapTests(SynchronousTestCase):
         self.answer(b=NEW)
         self.assertTrue(self.has_founded)
         self.assertEqual(
-            (self.node.serving.role(), list(self.node.context.faults.values())), ("Leader", [])
+            (self.node.availability.role(), list(self.node.context.faults.values())), ("Leader", [])
         )
         written = self.harness.submit(put("beep", "boop"))
         self.harness.settle()
@@ -170,7 +170,8 @@ class BootstrapTests(SynchronousTestCase):
         self.answer(b=REFUSED)
         self.assertEqual(self.harness.directory.identity.cluster_id, b"c" * 16)
         self.assertEqual(
-            (list(self.node.context.faults.values()), self.node.serving.role()), ([], "Learner")
+            (list(self.node.context.faults.values()), self.node.availability.role()),
+            ([], "Learner"),
         )
         self.assertEqual(self.harness.directory.log.last_index(), 0)
 

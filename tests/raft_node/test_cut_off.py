@@ -44,7 +44,7 @@ class CutOffTests(NodeTestCase):
         requests = *unlocks, [Revoke(7)]
         answers = [], [], []
         for commands, found in zip(requests, answers, strict=True):
-            self.follower.node.proposals.add(commands, found.extend)
+            self.follower.node.command_batches.add(commands, found.extend)
         self.wait(1.2 * ELECTION)
         kinds = [set(map(type, found)) for found in answers]
         self.assertEqual(kinds, [{OutcomeUnknown}, {OutcomeUnknown}, set()])

@@ -27,7 +27,7 @@ from uring.raft_node.members.cluster_version import VERSION, ClusterVersion
 from uring.raft_node.peers.codec import decode_messages, encode_messages
 from uring.raft_node.peers.messages import RenewalReply, RenewalRequest
 from uring.raft_node.requests import availability
-from uring.raft_node.requests.availability import ServingStatus
+from uring.raft_node.requests.availability import Availability
 from uring.raft_node.requests.lease_renewals import Pacing
 
 RENEWED = Lease(1, 2000, True)
@@ -71,7 +71,7 @@ class ClusterTests(RenewalTestCase):
     def request(self, node_id, can_wait):
         """Let the leader get a round of a follower, and return whether it sends anything."""
         self.leader.mesh.sent.clear()
-        tokens = self.leader.node.proposals.tokens
+        tokens = self.leader.node.command_batches.tokens
         request = RenewalRequest(
             to=1, from_=node_id, round=b"r", tokens=tokens, leases=(1,), can_wait=can_wait
         )
@@ -240,8 +240,8 @@ class LeaderChangeTests(RenewalTestCase):
     def confirm_after_transfers(self, *leaders):
         """Return node 1's reply to a round whose read index arrives after these transfers."""
         node, caught_up = self.leader.node, Deferred()
-        delayed = self.patch(ServingStatus, "catch_up", lambda serving: caught_up)
-        tokens = node.proposals.tokens
+        delayed = self.patch(Availability, "catch_up", lambda availability: caught_up)
+        tokens = node.command_batches.tokens
         request = RenewalRequest(to=1, from_=3, round=b"r", tokens=tokens, leases=(1,))
         node.peers.receive(3, [request])
         delayed.restore()
@@ -262,8 +262,8 @@ class LeaderChangeTests(RenewalTestCase):
     def test_a_leader_that_stepped_down_in_its_own_term_confirms_nothing(self):
         node = self.leader.node
         caught_up = Deferred()
-        self.patch(ServingStatus, "catch_up", lambda serving: caught_up)
-        tokens = node.proposals.tokens
+        self.patch(Availability, "catch_up", lambda availability: caught_up)
+        tokens = node.command_batches.tokens
         request = RenewalRequest(to=1, from_=3, round=b"r", tokens=tokens, leases=(1,))
         node.peers.receive(3, [request])
         node.raft.step_down()  # the leases' deadlines are forgotten only at the next tick
@@ -304,7 +304,7 @@ class UpgradeTests(RenewalTestCase):
         waiting.restore()
         self.leader.node.cluster_version.propose_increase()
         self.leader.pass_time(0.5)  # without its disk
-        self.assertEqual(self.leader.node.proposals.waiting, 1)
+        self.assertEqual(self.leader.node.command_batches.waiting, 1)
         self.pass_time(0.2)
         current = self.leader.node.cluster_version.current
         self.assertEqual((current, self.is_alive()), (VERSION, True))

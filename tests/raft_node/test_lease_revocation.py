@@ -6,7 +6,7 @@ from tests.core.keyspace.base import KeyspaceTestCase
 from uring.core.keyspace import state_machine
 from uring.core.keyspace.commands import Expire, Grant, Put, Revoke
 from uring.errors import OutcomeUnknown
-from uring.raft_node.maintenance.lease_revocation import LeaseEndings
+from uring.raft_node.maintenance.lease_revocation import LeaseRevocation
 
 TIMEOUT = 5.0
 
@@ -19,7 +19,7 @@ class RevocationTests(KeyspaceTestCase):
         self.patch(state_machine, "LEASE_PART_BYTES", 1)
         self.apply(Grant(5000), *(Put(name, b"value", 1) for name in (b"ka", b"kb", b"kc")))
         self.clock = Clock()
-        self.endings = LeaseEndings(self.state, self.clock.seconds, TIMEOUT)
+        self.endings = LeaseRevocation(self.state, self.clock.seconds, TIMEOUT)
         self.results = []
         self.endings.after_last_key(self.results.extend)([self.one(Revoke(1))])
 

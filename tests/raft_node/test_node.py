@@ -207,7 +207,7 @@ class DiskTests(NodeTestCase):
         harness.pass_time(1)
         harness.directory.state.health.fail(OSError("no space left on device"))
         answers = harness.submit(Grant(2000))
-        harness.node.engine.node.space.reported(1, is_low=True)
+        harness.node.space.reported(1, is_low=True)
         answers += harness.submit(put("partitions/p/owners/0000000000000001/0", ""))
         self.assertEqual(list(map(type, answers)), [Unavailable] * 2)
 

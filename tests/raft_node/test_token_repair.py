@@ -42,9 +42,9 @@ class RepairTests(HarnessClusterTestCase):
 
     def test_only_one_repair_is_proposed_while_the_disk_is_slow(self):
         self.damage()
-        before = self.leader.node.proposals.waiting
+        before = self.leader.node.command_batches.waiting
         self.leader.pass_time(0.5)
-        self.assertEqual(self.leader.node.proposals.waiting, before + 1)
+        self.assertEqual(self.leader.node.command_batches.waiting, before + 1)
 
     def test_a_repair_does_not_overwrite_newer_tokens(self):
         self.damage()

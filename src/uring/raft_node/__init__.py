@@ -1,9 +1,9 @@
 """One member of the Raft cluster.
 
-Start with ``node.py``, which starts and stops the node and ticks its components.  ``components.py``
-creates the components, and ``context.py`` holds the data that they share.  ``raft_loop.py`` drives
-the Raft core, ``peer_events.py`` handles messages from other members, and ``engine.py`` handles
-requests from the APIs.
+Start with ``components.py``, which creates the node's components.  ``context.py`` holds the data
+that they share.  ``Node`` in ``node.py`` extends ``Components``: it starts, stops and ticks them,
+and creates what drives them: ``engine.py`` for requests from the APIs, ``peer_events.py`` for
+messages from other members, and ``raft_loop.py`` for the Raft core's work.
 
 The components are built on three subpackages:
 

@@ -11,7 +11,7 @@ from uring.raft_node.raft.types import Role
 
 @define(eq=False)
 class Leadership:
-    node: Components
+    components: Components
     context: Context
     _leader: int = field(default=0, init=False)
     _role: str = field(default="Follower", init=False)
@@ -24,29 +24,29 @@ class Leadership:
     def update(self) -> None:
         context = self.context
         raft = self.context.raft
-        role = self.node.serving.role()
+        role = self.components.availability.role()
         leader = raft.leader_id
         now = context.clock.seconds()
         if role != self._role:
             context.log.info(
                 "{before} -> {after} in term {term}", before=self._role, after=role, term=raft.term
             )
-            self.node.hub.publish_local(
+            self.components.hub.publish_local(
                 {"StateChange": {"node": context.id, "prev_state": self._role, "next_state": role}}
             )
             self._role = role
-            self.node.timeline.role(now, context.id, role, raft.term)
+            self.components.timeline.role(now, context.id, role, raft.term)
         if leader != self._leader:
             self._leader = leader
             context.measures.leader_changes += 1
             self._lost_leader = 0 if leader else self._lost_leader
-            self.node.timeline.leader(now, leader, raft.term)
+            self.components.timeline.leader(now, leader, raft.term)
             context.log.info("the leader is {leader}", leader=leader or "unknown")
-            self.node.renewals.propose_all()
+            self.components.renewals.propose_all()
             if leader:
-                self.node.reads.ask_again()
-                self.node.membership.leader_changed()
-        self.node.serving.leader_changed()
+                self.components.reads.ask_again()
+                self.components.membership.leader_changed()
+        self.components.availability.leader_changed()
 
     @stops_node_on_error
     def on_refused(self, peer: int) -> None:

@@ -30,28 +30,28 @@ from uring.raft_node.raft_loop import RaftLoop
 
 @define(eq=False)
 class PeerEvents:
-    node: Components
+    components: Components
     context: Context
     loop: RaftLoop
     handlers: Mapping[type, Callable[[Any], None]] = field(init=False)
     """The handlers by message type.  Messages of all other types go to the Raft core."""
 
     def __attrs_post_init__(self) -> None:
-        node = self.node
+        components = self.components
         self.handlers = {
-            AdminReply: node.membership.on_reply,
-            AdminRequest: node.membership.on_request,
-            Announce: node.admission.on_announce,
+            AdminReply: components.membership.on_reply,
+            AdminRequest: components.membership.on_request,
+            Announce: components.admission.on_announce,
             Forward: self._on_forward,
-            ForwardRefused: node.proposer.on_forward_refused,
-            LeaseTimeReply: node.lease_time.on_reply,
-            LeaseTimeRequest: node.lease_time.on_request,
-            ReadIndex: node.serving.on_read_index,
-            RenewalReply: node.renewals.on_reply,
-            RenewalRequest: node.renewals.on_request,
+            ForwardRefused: components.proposer.on_forward_refused,
+            LeaseTimeReply: components.lease_time.on_reply,
+            LeaseTimeRequest: components.lease_time.on_request,
+            ReadIndex: components.availability.on_read_index,
+            RenewalReply: components.renewals.on_reply,
+            RenewalRequest: components.renewals.on_request,
             Report: self._on_report,
-            SnapshotAck: node.transfers.on_ack,
-            SnapshotChunk: node.transfers.on_chunk,
+            SnapshotAck: components.transfers.on_ack,
+            SnapshotChunk: components.transfers.on_chunk,
         }
 
     def receive(self, from_: int, messages: Sequence[PeerMessage]) -> None:
@@ -71,26 +71,28 @@ class PeerEvents:
             if handler is not None:
                 handler(message)
                 self.loop.schedule()
-            elif from_ not in self.node.admission.unproven or not isinstance(message, RESPONSES):
+            elif from_ not in self.components.admission.unproven or not isinstance(
+                message, RESPONSES
+            ):
                 self.context.raft.step(message)
         # Run the Raft loop only if there is work.  Most acknowledgements create none.
         if self.context.raft.has_ready():
             self.loop.run_soon()
 
     def _on_forward(self, message: Forward) -> None:
-        self.node.outgoing.forwarded(message.from_)
-        self.node.proposer.on_forward(message)
+        self.components.outgoing.forwarded(message.from_)
+        self.components.proposer.on_forward(message)
 
     def _on_report(self, message: Report) -> None:
-        self.node.outgoing.reported(message.from_, message.has_watches)
-        self.node.health.on_report(message)
+        self.components.outgoing.reported(message.from_, message.has_watches)
+        self.components.health.on_report(message)
 
     def _join_cluster(self, peer: int) -> bool:
         """Permanently join ``peer``'s cluster.  Return False if that cluster's ID is not known yet.
 
         A new node joins the cluster of the first peer that treats it as a member.
         """
-        cluster = self.node.admission.clusters.get(peer, b"")
+        cluster = self.components.admission.clusters.get(peer, b"")
         if not cluster:
             # The peer had no cluster yet when it connected, so its handshake contained no cluster
             # ID.  Reconnect to get a new handshake.
@@ -111,11 +113,11 @@ class PeerEvents:
     @stops_node_on_error
     def on_up(self, peer: int) -> None:
         """Resend whatever a newly connected peer may have missed while it was disconnected."""
-        self.node.health.greet(peer)
+        self.components.health.greet(peer)
         if peer == self.context.raft.leader_id:
-            self.node.proposer.propose_again()
-            self.node.reads.ask_again()
-            self.node.renewals.propose_all()
+            self.components.proposer.propose_again()
+            self.components.reads.ask_again()
+            self.components.renewals.propose_all()
             self.loop.schedule()
 
     @stops_node_on_error

@@ -1,9 +1,19 @@
-"""The loop that drives the Raft core: send, write, apply and reply, always in this order.
+"""The loop that drives the Raft core: it proposes, sends, writes, applies and replies.
 
 One run of the loop is called a turn.  A turn normally starts after the Raft core has received all
-messages and commands of a reactor iteration, so it can batch the resulting work.  It makes one disk
-write, sends one frame to each peer, applies entries in one transaction, and then replies to
-clients.
+messages and commands of a reactor iteration, so it can batch the resulting work.  Its steps are:
+
+1. Propose the queued commands.
+2. Send the Raft core's messages, so that the followers write to their disks while this node writes
+   to its own.  Votes and acknowledgements are not among them: they promise that something is on
+   disk, so they are sent when the write has finished.
+3. Hand the new entries to the disk thread.  This precedes applying, which can take long, because
+   other nodes are waiting for the write.
+4. Apply committed entries in one transaction, and reply to their clients.
+
+A nearly idle leader makes one exception (``_replies_first``): it tells the followers of a commit
+after step 4 instead of in step 2.  The entry is already safe on a majority, so sending first would
+only add a system call for each follower to the client's latency.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -37,7 +47,7 @@ _ENTRIES = attrgetter("entries")
 
 @define(eq=False)
 class RaftLoop:
-    node: Components
+    components: Components
     context: Context
     _call: IDelayedCall | None = field(default=None, init=False)
     _appends: list[StorageAppend] = field(factory=list, init=False)
@@ -76,18 +86,17 @@ class RaftLoop:
             # together later.  Fewer batches are cheaper, as each needs a round trip to every
             # follower.
             if not (self._is_writing and context.raft.is_leader):
-                self.node.proposer.propose_new()
-            self.node.renewals.send_if_due()
+                self.components.proposer.propose_new()
+            self.components.renewals.send_if_due()
             self._request_read_index()
             self._take_ready()
-            # Write the log before applying entries, because other nodes are waiting for the write.
             more = self._write()
-            if self.node.applier.waiting and runner.is_running:
+            if self.components.applier.waiting and runner.is_running:
                 more = self._apply() or more
             if self._notices:
                 self._send_notices()
             more = more and self._has_work()
-            if self.node.applier.can_apply or (
+            if self.components.applier.can_apply or (
                 more and context.clock.seconds() - began > TURN_SECONDS
             ):
                 # Yield to the reactor while there is a backlog, such as a long log after a restart.
@@ -97,9 +106,9 @@ class RaftLoop:
         if (
             runner.is_running
             and not context.installing
-            and (reads := self.node.reads.ready(applied))
+            and (reads := self.components.reads.ready(applied))
         ):
-            self.node.queries.run_all(reads)
+            self.components.queries.run_all(reads)
 
     def run_soon(self) -> None:
         """Run the loop immediately if the node is nearly idle, and otherwise schedule it.
@@ -113,13 +122,13 @@ class RaftLoop:
             self.schedule()
 
     def _is_nearly_idle(self) -> bool:
-        commands = self.node.proposals.waiting
-        reads = self.node.reads.waiting
+        commands = self.components.command_batches.waiting
+        reads = self.components.reads.waiting
         return commands <= SINGLE_COMMANDS if not reads else commands + reads == 1
 
     def _has_work(self) -> bool:
-        node = self.node
-        if self._appends or node.proposals.has_queued or node.reads.waiting:
+        components = self.components
+        if self._appends or components.command_batches.has_queued or components.reads.waiting:
             return True
         return self.context.raft.has_ready() or not self._is_only_commit(self._unwritten_commit)
 
@@ -134,56 +143,56 @@ class RaftLoop:
             else:
                 self._send(ready.messages)
             for state in ready.read_states:
-                self.node.reads.confirm(state.context, state.index)
+                self.components.reads.confirm(state.context, state.index)
                 # Reads that arrived while this read index was in flight need a new one.
                 self._request_read_index()
             if ready.append is not None:
                 self._appends.append(ready.append)
                 if ready.append.hard_state is not None and raft.is_leader:
-                    self.node.outgoing.committed(raft.lacking(raft.commit))
+                    self.components.outgoing.committed(raft.lacking(raft.commit))
             if ready.apply is not None:
-                self.node.applier.waiting.append(ready.apply)
+                self.components.applier.waiting.append(ready.apply)
 
     def _replies_first(self, ready: Ready) -> bool:
         """Return whether to reply to the client before telling the followers about a commit.
 
-        A leader does so if ``ready`` commits a single entry and appends none, and only one client
-        request is waiting.
+        A leader does so if ``ready`` commits a single entry and appends none, and at most
+        ``SINGLE_COMMANDS`` commands of its clients are waiting.
         """
         return (
             ready.apply is not None
             and len(ready.apply.entries) == 1
             and ready.apply.entries[0].kind is EntryKind.NORMAL
             and not (ready.append is not None and ready.append.entries)
-            and 0 < self.node.proposals.waiting <= SINGLE_COMMANDS
+            and 0 < self.components.command_batches.waiting <= SINGLE_COMMANDS
             and self.context.raft.is_leader
             and InstallSnapshot not in map(type, ready.messages)
         )
 
     def _send_notices(self) -> None:
         notices, self._notices = self._notices, []
-        self.node.outgoing.send(notices)
+        self.components.outgoing.send(notices)
 
     def announce_commit(self) -> None:
         """Send the commit index to the followers immediately, by flushing all delayed messages."""
         self._send_notices()
-        self.node.outgoing.flush()
+        self.components.outgoing.flush()
 
     def _request_read_index(self) -> None:
-        if self.node.reads.is_index_needed and self.context.raft.leader_id:
-            read_context = self.node.reads.next_context(self.context.clock.seconds())
+        if self.components.reads.is_index_needed and self.context.raft.leader_id:
+            read_context = self.components.reads.next_context(self.context.clock.seconds())
             if read_context is not None:
                 self.context.raft.read_index(read_context)
 
     def _apply(self) -> bool:
         """Apply the next slice of committed entries, and return whether any were applied."""
-        applier = self.node.applier
+        applier = self.components.applier
         if applier.waiting and self.context.raft.installing_snapshot:
             applier.drop_outdated()
         if not applier.can_apply:
             return False
         outcomes = applier.apply_next()
-        self.node.on_applied(outcomes)
+        self.components.on_applied(outcomes)
         return bool(outcomes.entries)
 
     def _send(self, messages: Iterable[Message]) -> None:
@@ -192,10 +201,10 @@ class RaftLoop:
         others: list[Message] = []
         for message in messages:
             if type(message) is InstallSnapshot:
-                self.node.transfers.send(message)
+                self.components.transfers.send(message)
             else:
                 others.append(message)
-        self.node.outgoing.send(others)
+        self.components.outgoing.send(others)
 
     def _deliver(self, responses: Iterable[Any], done: Callable[[], None] = lambda: None) -> None:
         """Deliver the Raft responses that were waiting for a disk write.
@@ -232,7 +241,7 @@ class RaftLoop:
         ):
             return False
         if self._appends and self._appends[0].snapshot is not None:
-            self.node.applier.drop_outdated()
+            self.components.applier.drop_outdated()
             self._install(self._appends.pop(0))
             return False
         if any(map(_ENTRIES, self._appends)) and self._is_throttled():
@@ -287,8 +296,8 @@ class RaftLoop:
         Elections and membership changes are never throttled.
         """
         appends = self._appends
-        self.node.compaction.flush_if_nearly_full()
-        if not self.node.compaction.is_throttled():
+        self.components.compaction.flush_if_nearly_full()
+        if not self.components.compaction.is_throttled():
             return False
         hard_states = [self._unwritten_commit, *[append.hard_state for append in appends]]
         has_vote = VoteResponse in [type(each) for append in appends for each in append.responses]
@@ -298,10 +307,16 @@ class RaftLoop:
 
     def _can_block(self) -> bool:
         """Return whether the reactor can block on the disk write without delaying any client."""
-        node = self.node
-        allowed = SINGLE_COMMANDS if self.context.raft.is_leader and not node.applier.waiting else 0
+        components = self.components
+        allowed = (
+            SINGLE_COMMANDS if self.context.raft.is_leader and not components.applier.waiting else 0
+        )
         is_fast = self.context.disk.last_duration < WAIT_SECONDS
-        return is_fast and node.proposals.waiting <= allowed and not node.reads.waiting
+        return (
+            is_fast
+            and components.command_batches.waiting <= allowed
+            and not components.reads.waiting
+        )
 
     def _wait_for_flush(
         self, hard_state: HardState | None, entries: list[Entry], responses: list[Any]
@@ -324,7 +339,7 @@ class RaftLoop:
             self._is_writing = False
             self.schedule()
 
-        self.node.compaction.flush(flushed)
+        self.components.compaction.flush(flushed)
 
     def _is_only_commit(self, hard_state: HardState | None) -> bool:
         """Return whether ``hard_state`` changes at most the commit index, so its write can wait.
@@ -348,7 +363,7 @@ class RaftLoop:
         assert append.snapshot is not None
         context = self.context
         meta = append.snapshot.meta
-        job = self.node.transfers.install(meta)
+        job = self.components.transfers.install(meta)
         # Discard the unwritten commit index, because it refers to the log that is being replaced.
         self._unwritten_commit = None
         self._is_writing = True
@@ -356,7 +371,7 @@ class RaftLoop:
 
         def state_replaced() -> None:
             job.done()
-            self.node.on_state_replaced()
+            self.components.on_state_replaced()
             batch = context.directory.log.prepare(append.hard_state, append.entries)
 
             def written() -> None:
@@ -366,9 +381,9 @@ class RaftLoop:
                 # Request the read index again, because the leader's reply may have been dropped.
                 # The Raft core drops replies from unknown members, and may have learned of the
                 # leader only from this snapshot.
-                self.node.reads.ask_again()
-                self.node.transfers.installed()
-                self.node.on_installed()
+                self.components.reads.ask_again()
+                self.components.transfers.installed()
+                self.components.on_installed()
                 context.log.info("snapshot installed up to index {index}", index=meta.index)
                 self._deliver(append.responses)
                 self.schedule()

@@ -4,7 +4,10 @@ Each request is a msgspec struct, so decoding it also validates it.  A ``Write``
 one engine command or query.  A ``Task`` is a coroutine that can make any number of engine calls.
 Every request produces a status code and JSON data; sockets and routing are left to the caller.
 
-Start with ``kv.py``, which defines the requests for keys, transactions and leases.
+Start with ``websocket/session.py``, which decodes a WebSocket's messages and passes them to the
+engine.  ``kv.py`` defines the requests for keys, transactions and leases, but a WebSocket's plain
+Put or Get bypasses it for speed, through ``websocket/fast_commands.py``.  "A write" in
+docs/internals/architecture.md follows such a Put from the socket to the disk.
 
 - Validation: ``arguments.py`` (base classes and field types) and ``client_limits.py``.
 - ``encoding`` converts from and to JSON, and ``auth`` enforces a token's permissions.

@@ -264,7 +264,7 @@ class NodeService(ApiService):
         mesh.on_up = node.peers.on_up
         mesh.on_down = node.peers.on_down
         mesh.on_refused = node.leadership.on_refused
-        mesh.on_replaced = node.serving.on_removed
+        mesh.on_replaced = node.availability.on_removed
         context.runner.on_diverged = partial(self._withdraw, node, mesh)
         self.security.warn_of_tokens(self.settings, context.access)
         return node

@@ -183,8 +183,8 @@ class FinalChecks:
             if not client.finished:
                 return f"{type(client).__name__.lower()} {client.id} is not answered"
         for life in replicas:
-            proposals, reads = life.node.proposals, life.node.reads
-            if proposals.waiting or proposals.waiting_bytes or reads.waiting:
+            batches, reads = life.node.command_batches, life.node.reads
+            if batches.waiting or batches.waiting_bytes or reads.waiting:
                 return f"commands or reads wait at {life.id}"
         for watcher in self.world.watchers:
             if why := watcher.unrest():

@@ -102,7 +102,7 @@ def late_heartbeat_answers(runner: ScriptRunner, random: Random) -> Script:
 def late_batch(runner: ScriptRunner, random: Random) -> Script:
     """A copy of a batch reaches the leader when its proposer has restarted and proposed others."""
     a, b = yield from _leader_and_another(runner, random)
-    last = b.node.proposals._sequence
+    last = b.node.command_batches._sequence
 
     def lost(sender: Life, receiver: Life, message: Any) -> bool:
         if type(message) is Forward and sender is b and message.sequence > last:
@@ -111,14 +111,17 @@ def late_batch(runner: ScriptRunner, random: Random) -> Script:
 
     runner.lose(lost)
     runner.write(b)
-    yield lambda: runner.kept_of(Forward) and not b.node.proposals.waiting, 1.0
+    yield lambda: runner.kept_of(Forward) and not b.node.command_batches.waiting, 1.0
     runner.restart(b, random)
     yield lambda: (life := runner.life(b.id)) is not None and life.node.raft.leader_id == a.id, 4.0
     again = runner.life(b.id)
     assert again is not None
     # As many as before: a record of the old life must not be taken for one of the new.
     runner.write(again, random.randrange(1, 4))
-    yield lambda: again.node.proposals._sequence and not again.node.proposals.waiting, 1.0
+    yield (
+        lambda: again.node.command_batches._sequence and not again.node.command_batches.waiting,
+        1.0,
+    )
     runner.deliver()
     yield from runner.sleep(0.1)
 

@@ -25,7 +25,7 @@ from uring.core.keyspace.commands import (
 )
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.errors import UringError
-from uring.raft_node.requests import command_batches as proposals
+from uring.raft_node.requests import command_batches
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life
@@ -238,7 +238,10 @@ class Holder:
                 elif type(result) is PutResult and result.previous:
                     self._check_once(result.previous)
             # A request that is too long for one batch is divided, and batches can be reordered.
-            if revisions != sorted(set(revisions)) and len(keys) <= proposals.BATCH_COMMANDS_MAX:
+            if (
+                revisions != sorted(set(revisions))
+                and len(keys) <= command_batches.BATCH_COMMANDS_MAX
+            ):
                 self.world.properties.violated(f"one request was applied at {revisions}")
             if lease == self._lease and len(keys) > 2 and self.random.random() < 0.6:
                 self._give_up(is_revoked=True)  # with small limits, it ends in parts

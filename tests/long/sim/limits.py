@@ -15,8 +15,7 @@ from uring.core.watch import hub, large_batches, recent_changes
 from uring.raft_node import applier, outgoing_messages, snapshot_transfer
 from uring.raft_node.maintenance import lease_expiry
 from uring.raft_node.maintenance import log_compaction as compaction
-from uring.raft_node.requests import command_batches as proposals
-from uring.raft_node.requests import queries
+from uring.raft_node.requests import command_batches, queries
 from uring.raft_node.store import database, held_log, state, value_log
 from uring.request_handlers.encoding import watch_events
 from uring.request_handlers.timers import actions
@@ -24,8 +23,8 @@ from uring.request_handlers.timers import actions
 SHARE = 0.3
 """The share of clusters in which one limit is small."""
 LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[object, ...]], ...] = (
-    ("WINDOW", (batch_deduplication, proposals), (1, 2, 5)),
-    ("BATCH_COMMANDS_MAX", (proposals,), (1, 2)),
+    ("WINDOW", (batch_deduplication, command_batches), (1, 2, 5)),
+    ("BATCH_COMMANDS_MAX", (command_batches,), (1, 2)),
     ("CHUNK_BYTES", (snapshot_transfer,), (1, 300)),
     ("READ_EACH_TICK", (lease_expiry,), (1, 2)),
     ("EXPIRE_EACH_TICK", (lease_expiry,), (1,)),

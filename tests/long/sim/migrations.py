@@ -109,7 +109,7 @@ class Operator:
     def _back_up(self):
         def is_ready():
             leader = self.world.leader()
-            return leader is not None and leader.node.serving.refusal() is None
+            return leader is not None and leader.node.availability.refusal() is None
 
         self._until(is_ready, "no leader can make a backup")  # a new one has to catch up first
         leader, file = self.world.leader(), io.BytesIO()

@@ -233,7 +233,7 @@ def _note_repetition(sender: Life, forward: Forward) -> None:
 
     It then does not take a refusal for the answer to both.
     """
-    batch = sender.node.proposals._batches.get(forward.sequence)
+    batch = sender.node.command_batches._batches.get(forward.sequence)
     if batch is not None:
         batch.repeated = True
 

@@ -26,7 +26,7 @@ class _Waiting:
 
 
 @define(eq=False)
-class LeaseEndings:
+class LeaseRevocation:
     state: Readable
     seconds: Callable[[], float]
     timeout: float

@@ -36,7 +36,7 @@ from uring.raft_node.members.cluster_version import ClusterVersion
 from uring.raft_node.members.member import MemberRecord, encode_member
 from uring.raft_node.peers.messages import AdminReply, AdminRequest
 from uring.raft_node.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, ProposalDropped
-from uring.raft_node.requests.availability import ServingStatus
+from uring.raft_node.requests.availability import Availability
 
 REPEAT_SECONDS = 0.5
 """How often a follower resends a request to the leader, in seconds."""
@@ -92,7 +92,7 @@ class MembershipChanges:
     context: Context
     admission: Admission
     cluster_version: ClusterVersion
-    serving: ServingStatus
+    availability: Availability
     _pending: dict[tuple[str, int], PendingChange] = field(factory=dict, init=False)
     _recent: deque[PendingChange] = field(factory=lambda: deque(maxlen=100), init=False)
     """Recent changes, including finished ones.
@@ -124,7 +124,7 @@ class MembershipChanges:
             if self._is_done(change):
                 return succeed(None)
         if not self.context.raft.leader_id:
-            return fail(self.serving.unavailable())
+            return fail(self.availability.unavailable())
         waiting: Deferred[None] = Deferred()
         change = self._keep(change)
         change.waiting.append(waiting)
@@ -144,7 +144,7 @@ class MembershipChanges:
 
     def on_request(self, request: AdminRequest) -> None:
         """On the leader, handle a change request that another node has forwarded."""
-        if self.serving.refuses(request) or not self.context.raft.is_leader:
+        if self.availability.refuses(request) or not self.context.raft.is_leader:
             return
         action: Action = request.action  # type: ignore[assignment]
         if pending := self._pending.get((action, request.node_id)):
@@ -263,7 +263,7 @@ class MembershipChanges:
             # This node's own removal is done only once another member has confirmed it, in a reply
             # or a health report.  The local log does not show whether the other members know about
             # the removal.
-            return not self.serving.is_member and self.context.id in self.context.members
+            return not self.availability.is_member and self.context.id in self.context.members
         if change.confirm and not raft.is_leader:
             return False
         if change.action.startswith("remove") and raft.leader_id not in raft.conf_state.voters:
@@ -300,7 +300,7 @@ class MembershipChanges:
         if call is None or has_begun:
             return None
         if context.installing:
-            return self.serving.unavailable()
+            return self.availability.unavailable()
         if idempotency.is_finished(context.directory.state, call):
             return Conflict(
                 "an earlier attempt of this request was answered, and the cluster has changed since"
@@ -313,7 +313,7 @@ class MembershipChanges:
         """Return an error if ``change`` is impossible in the current configuration, or None."""
         conf = self.context.raft.conf_state
         if not conf.voters:
-            return self.serving.unavailable()
+            return self.availability.unavailable()
         if change.action == "transfer" and change.node_id not in conf.voters:
             return NotFound(f"node {change.node_id} is not a voter of this cluster")
         if change.action.startswith("remove"):

@@ -14,7 +14,7 @@ from uring.raft_node.members.rollback_detection import AppliedByPeers
 from uring.raft_node.monitoring.snapshot_progress import SnapshotProgress
 from uring.raft_node.monitoring.timeline import Seen, Timeline
 from uring.raft_node.peers.messages import Report
-from uring.raft_node.requests.availability import ServingStatus
+from uring.raft_node.requests.availability import Availability
 from uring.raft_node.requests.command_batches import CommandBatches
 from uring.raft_node.snapshot_transfer import SnapshotTransfers
 
@@ -108,8 +108,8 @@ class _Received:
 @define(eq=False)
 class HealthReports:
     context: Context
-    serving: ServingStatus
-    proposals: CommandBatches
+    availability: Availability
+    command_batches: CommandBatches
     timeline: Timeline
     space: DiskSpace
     hub: Hub
@@ -165,7 +165,7 @@ class HealthReports:
             echo=0 if last is None else last.stamp,
             held=0 if last is None else _micro(now - last.at),
             body=body,
-            is_member=not self.serving.is_member or peer in self.context.members,
+            is_member=not self.availability.is_member or peer in self.context.members,
             has_watches=self.hub.count(b"") > 0,
             seen_applied=self._applied.highest(peer),
         )
@@ -188,7 +188,7 @@ class HealthReports:
         self.space.reported(report.from_, "space" in health.fault_codes, health.headroom_used)
         applied = self.context.directory.state.applied_index
         if not report.is_member and health.applied_index > applied:
-            self.serving.on_removed(report.from_)
+            self.availability.on_removed(report.from_)
 
     def own(self) -> Health:
         node = self.context
@@ -196,7 +196,7 @@ class HealthReports:
         now = node.clock.seconds()
         log_writes, log_write_mean, _ = measures.recent_log_writes.summary(now)
         return Health(
-            role=self.serving.role(),
+            role=self.availability.role(),
             term=node.raft.term,
             leader=node.raft.leader_id,
             last_index=node.directory.log.last_index(),
@@ -205,7 +205,7 @@ class HealthReports:
             version=node.settings.version,
             log_write_ms=round(node.disk.last_duration * 1000, 3),
             reactor_delay_ms=round(measures.recent_delays.summary(now)[2] * 1000, 1),
-            waiting=self.proposals.waiting,
+            waiting=self.command_batches.waiting,
             faults=tuple(sorted(node.faults.values())),
             commands=measures.commands,
             commits=sum(measures.commit.counts),

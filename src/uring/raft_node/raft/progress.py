@@ -70,31 +70,46 @@ class Inflights:
 
 @define(eq=False)
 class Progress:
-    """The replication progress of one follower, or of the leader itself.
-
-    - ``match`` is the last index at which the follower's log is known to match the leader's.
-    - ``next`` is the index of the next entry to send.  ``match < next`` always holds.
-    - ``sent_commit`` is the commit index most recently sent to the follower.
-    - ``paused`` holds back further Appends until the follower responds.
-    - ``probes`` counts the unanswered probes that carried the entries starting at ``next``.
-    - ``pending_snapshot`` is the index of the snapshot that the follower has to install.
-    - ``offered`` is the highest index that the follower can legitimately have committed.  It starts
-      at the leader's last index when it was elected, and grows as entries are sent.  If the
-      follower reports a higher commit index, the logs have diverged.
-    """
+    """The replication progress of one follower, or of the leader itself."""
 
     id: int
+    """The follower's node ID."""
     next: int
+    """The index of the next entry to send.  ``match < next`` always holds.
+
+    In the probe state it is a guess, which each rejection lowers.  In the replicate state it
+    advances as entries are sent, so those between ``match`` and ``next`` are in flight.
+    """
     inflights: Inflights
+    """The unacknowledged Appends.  It is empty except in the replicate state."""
     match: int = 0
+    """The last index up to which the follower's log is known to match the leader's, and to be on
+    disk.  An entry is committed once a majority of the voters have reached it."""
     state: ProgressState = ProgressState.PROBE
+    """How the leader sends entries to the follower.  The module's docstring explains each state."""
     pending_snapshot: int = 0
+    """In the snapshot state, the index of the snapshot that the follower must install, else 0."""
     recent_active: bool = False
+    """Whether the follower has answered an Append or a heartbeat since the last quorum check.
+
+    That check runs once per election timeout: the leader steps down unless a majority is active,
+    and then clears this flag for every follower.  An inactive follower is sent no snapshot.
+    """
     paused: bool = False
+    """Whether further Appends wait for a response: in the probe state after each probe, and in the
+    replicate state while ``inflights`` is full."""
     probes: int = 0
+    """The number of unanswered probes that carried the entries starting at ``next``."""
     is_learner: bool = False
+    """Whether the follower receives entries without counting toward any majority."""
     sent_commit: int = 0
+    """The commit index most recently sent to the follower, which need not be sent again."""
     offered: int = Factory(attrgetter("next"), takes_self=True)
+    """The highest index that the follower can legitimately have committed.
+
+    It starts at the leader's last index when it was elected, and grows as entries are sent.  If the
+    follower reports a higher commit index, the logs have diverged.
+    """
 
     def reset(self, next_index: int, match: int) -> None:
         """Forget what is known about the follower, when the term or this node's role changes."""

@@ -44,11 +44,11 @@ CUT_OFF = "this node cannot reach a leader that has a majority of the members"
 
 
 @define(eq=False)
-class ServingStatus:
+class Availability:
     context: Context
     admission: Admission
     reads: LinearizableReads
-    proposals: CommandBatches
+    command_batches: CommandBatches
     end_requests: Callable[[Unavailable], None]
     """Called when the node stops being a member, to fail its clients' requests."""
     _started: float = field(init=False)
@@ -196,7 +196,7 @@ class ServingStatus:
             self._unconfirmed_ticks = 0
             self._given_up_at = reads.confirmations
             reads.fail(NoLeader(f"{CUT_OFF}; ask another node"))
-            self.proposals.answer_repeatable(CUT_OFF)
+            self.command_batches.answer_repeatable(CUT_OFF)
 
     def _ask(self) -> None:
         context = self.context

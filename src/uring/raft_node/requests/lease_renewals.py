@@ -25,7 +25,7 @@ from uring.core.keyspace.leases import ID_END
 from uring.raft_node.context import Context
 from uring.raft_node.maintenance.lease_expiry import LeaseExpiry
 from uring.raft_node.peers.messages import RenewalReply, RenewalRequest
-from uring.raft_node.requests.availability import ServingStatus
+from uring.raft_node.requests.availability import Availability
 from uring.raft_node.requests.command_batches import CommandBatches
 
 UNDELAYED_ROUNDS_MAX = 1024
@@ -84,9 +84,9 @@ class Pacing:
 @define(eq=False)
 class Renewals:
     context: Context
-    serving: ServingStatus
+    availability: Availability
     expiry: LeaseExpiry
-    proposals: CommandBatches
+    command_batches: CommandBatches
     pacing: Pacing
     waiting: int = field(default=0, init=False)
     _queue: list[_Request] = field(factory=list, init=False)
@@ -137,7 +137,7 @@ class Renewals:
         context = self.context
         leader = self.context.raft.leader_id
         self._count += 1
-        name = b"%d.%d" % (self.proposals.incarnation, self._count)
+        name = b"%d.%d" % (self.command_batches.incarnation, self._count)
         self._rounds[name] = self._queue
         self._queue = []
         self._is_due = False
@@ -145,7 +145,7 @@ class Renewals:
             to=leader,
             from_=context.id,
             round=name,
-            tokens=self.proposals.tokens,
+            tokens=self.command_batches.tokens,
             leases=tuple([each.lease for one in self._rounds[name] for each in one.commands]),
             can_wait=can_wait,
         )
@@ -178,7 +178,7 @@ class Renewals:
                 self._propose(request)
 
     def _propose(self, request: _Request) -> None:
-        self.proposals.add(request.commands, request.done, request.check, request.client)
+        self.command_batches.add(request.commands, request.done, request.check, request.client)
         self.context.schedule_turn()
 
     # -- as the leader ---------------------------------------------------------------------------
@@ -192,8 +192,8 @@ class Renewals:
     def _confirm(self, request: RenewalRequest) -> None:
         if not self.context.raft.is_leader:
             self._reply(request, ())
-        elif not self.serving.refuses(request):
-            self.serving.catch_up().addCallbacks(
+        elif not self.availability.refuses(request):
+            self.availability.catch_up().addCallbacks(
                 self._renew,
                 lambda failure: self._reply(request, ()),
                 callbackArgs=(request, self.context.raft.term),
@@ -203,7 +203,7 @@ class Renewals:
         # Renew only if this node is still the leader of ``term``.  catch_up() can also succeed on a
         # deposed leader, with a read index from the new leader.
         raft = self.context.raft
-        if raft.is_leader and raft.term == term and request.tokens == self.proposals.tokens:
+        if raft.is_leader and raft.term == term and request.tokens == self.command_batches.tokens:
             self._reply(request, tuple([self.expiry.renew(each, term) for each in request.leases]))
         else:
             self._reply(request, ())

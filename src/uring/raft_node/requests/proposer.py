@@ -10,15 +10,15 @@ from uring.raft_node.context import Context
 from uring.raft_node.outgoing_messages import OutgoingMessages
 from uring.raft_node.peers.messages import Forward, ForwardRefused
 from uring.raft_node.raft.types import ProposalDropped
-from uring.raft_node.requests.availability import ServingStatus
+from uring.raft_node.requests.availability import Availability
 from uring.raft_node.requests.command_batches import CommandBatches
 
 
 @define(eq=False)
 class Proposer:
     context: Context
-    proposals: CommandBatches
-    serving: ServingStatus
+    command_batches: CommandBatches
+    availability: Availability
     outgoing: OutgoingMessages
     _forwarded: list[Forward] = field(factory=list, init=False)
     """The batches that other nodes have forwarded since the Raft loop last ran."""
@@ -45,14 +45,14 @@ class Proposer:
         if self._leader != leader:
             self._leader = leader
             self.propose_again()
-        while (batch := self.proposals.next_batch()) is not None:
+        while (batch := self.command_batches.next_batch()) is not None:
             self._propose(*batch)
 
     def propose_again(self) -> None:
         """Retry all batches in flight.  Their sequence numbers ensure that each is applied once."""
         self._postponed.clear()
         if self.context.runner.is_running and self.context.raft.leader_id:
-            for sequence, batch in self.proposals.unresolved():
+            for sequence, batch in self.command_batches.unresolved():
                 self._propose(sequence, batch)
 
     def tick(self) -> None:
@@ -64,7 +64,7 @@ class Proposer:
             return
         again, self._postponed = self._postponed, []
         if raft.leader_id and not raft.is_leader:
-            lost = self.proposals.unresolved(older_than=context.settings.election)
+            lost = self.command_batches.unresolved(older_than=context.settings.election)
             again = sorted({**dict(again), **dict(lost)}.items())
         for sequence, batch in again:
             self._propose(sequence, batch)
@@ -81,7 +81,9 @@ class Proposer:
                 raft.propose(batch)
             except ProposalDropped as dropped:
                 error = Overloaded(f"this node accepts no commands at the moment: {dropped}")
-                if raft.status().lead_transferee or not self.proposals.refuse(sequence, error):
+                if raft.status().lead_transferee or not self.command_batches.refuse(
+                    sequence, error
+                ):
                     self._postponed.append((sequence, batch))
         elif leader:
             forward = Forward(to=leader, from_=context.id, sequence=sequence, batch=batch)
@@ -94,7 +96,7 @@ class Proposer:
     def _propose_received(self) -> None:
         """Propose all forwarded batches together, so each follower gets them in one message."""
         forwarded, self._forwarded = self._forwarded, []
-        allowed = [each for each in forwarded if not self.serving.refuses(each)]
+        allowed = [each for each in forwarded if not self.availability.refuses(each)]
         if allowed:
             self._propose_forwarded(allowed)
 
@@ -128,12 +130,12 @@ class Proposer:
         """Handle the leader's refusal of a batch: either fail the batch, or retry it later."""
         if message.code == Overloaded.code:
             reason = f"the leader accepts no commands at the moment: {message.detail}"
-            self.proposals.refuse(message.sequence, Overloaded(reason))
+            self.command_batches.refuse(message.sequence, Overloaded(reason))
         elif message.code == NotMember.code:
-            self.serving.on_removed(message.from_)
-            if not self.serving.is_member:
-                self.proposals.refuse(message.sequence, NotMember(message.detail))
-        batch = self.proposals.unanswered(message.sequence)
+            self.availability.on_removed(message.from_)
+            if not self.availability.is_member:
+                self.command_batches.refuse(message.sequence, NotMember(message.detail))
+        batch = self.command_batches.unanswered(message.sequence)
         # Ignore a refusal from a previous leader: the batch has also been sent to the new one.
         if batch is not None and message.from_ == self.context.raft.leader_id:
             insort(self._postponed, (message.sequence, batch))

@@ -101,7 +101,7 @@ class Rollback(Replacement):
     def _hide_the_gap(self, life):
         """Change the ring at a higher revision than any worker knows, before they return."""
         engine = life.node.engine
-        self._until(lambda: life.node.serving.refusal() is None, "the node does not serve")
+        self._until(lambda: life.node.availability.refusal() is None, "the node does not serve")
         raising = RaiseCounters(self.world.ownership.revision + REVISIONS_AHEAD, 0)
         self._call(life, lambda done: engine.submit([raising], single(done)))
 

@@ -42,7 +42,7 @@ from uring.raft_node.requests.command_batches import (
 from uring.raft_node.settings import NodeSettings
 
 
-def proposals(
+def command_batches(
     clock: Clock, limit_commands: int = 100_000, limit_bytes: int = 1 << 30
 ) -> CommandBatches:
     """Return what node 1 has in its second life, with timeouts of 5 seconds."""
@@ -69,22 +69,22 @@ def change_tokens(machine: StateMachine, state: MemoryState) -> int:
 class ProposalsTestCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
-        self.proposals = proposals(self.clock)
+        self.batches = command_batches(self.clock)
         self.state_machine = StateMachine()
         self.state = MemoryState()
         self.told: list[Result | UringError] = []
 
     def add(self, *commands: Command) -> None:
         for command in commands:
-            self.proposals.add([command], self.told.extend)
+            self.batches.add([command], self.told.extend)
 
     def take(self) -> tuple[int, bytes]:
-        taken = self.proposals.next_batch()
+        taken = self.batches.next_batch()
         assert taken is not None
         return taken
 
     def apply(self, data: bytes) -> None:
-        self.proposals.resolve(self.state_machine.apply(self.state, 1, data))
+        self.batches.resolve(self.state_machine.apply(self.state, 1, data))
 
     def read(self, key: str) -> str | None:
         return value(self.state_machine.query(self.state, get(key)))
@@ -100,41 +100,41 @@ class BatchTests(ProposalsTestCase):
         """All commands that were gathered make one batch, and each gets its own result."""
         self.add(put("a", "1"), put("a", "2"), put("b", "3"))
         sequence, data = self.take()
-        self.assertIsNone(self.proposals.next_batch())
+        self.assertIsNone(self.batches.next_batch())
         self.assertEqual(self.told, [])
         self.apply(data)
         self.assertEqual(values(self.told), [None, "1", None])
         proposal = decode(data)
         self.assertEqual((proposal.proposer, proposal.incarnation), (1, 2))
         self.assertEqual((proposal.sequence, sequence), (1, 1))
-        self.assertEqual((self.proposals.waiting, self.proposals.waiting_bytes), (0, 0))
+        self.assertEqual((self.batches.waiting, self.batches.waiting_bytes), (0, 0))
 
     def test_together(self) -> None:
         """Commands that come together are answered together, among others in their order."""
         answers: list[Sequence[Any]] = []
         self.add(put("a", "1"))
-        self.proposals.add([put("a", "2"), put("b", "3")], answers.append)
+        self.batches.add([put("a", "2"), put("b", "3")], answers.append)
         self.add(put("b", "4"))
-        self.assertEqual(self.proposals.waiting, 4)
+        self.assertEqual(self.batches.waiting, 4)
         _, data = self.take()
         self.assertEqual(len(decode(data).commands), 4)
         self.apply(data)
         self.assertEqual([values(each) for each in answers], [["1", None]])
         self.assertEqual(values(self.told), [None, "3"])
-        self.assertEqual((self.proposals.waiting, self.proposals.waiting_bytes), (0, 0))
-        self.proposals.add([put("a", "5")] * 2, answers.append)
+        self.assertEqual((self.batches.waiting, self.batches.waiting_bytes), (0, 0))
+        self.batches.add([put("a", "5")] * 2, answers.append)
         self.take()
-        self.proposals.add([put("a", "6")] * 3, answers.append)
-        self.proposals.fail_all("over")
+        self.batches.add([put("a", "6")] * 3, answers.append)
+        self.batches.fail_all("over")
         codes = [[answer.code for answer in each] for each in answers[1:]]
         self.assertEqual(codes, [[Unavailable.code] * 3, [OutcomeUnknown.code] * 2])
 
     def test_not_all_together(self) -> None:
         """Where not all of them can be taken, those that can be are; all are answered together."""
-        self.proposals = proposals(self.clock, limit_commands=3)
+        self.batches = command_batches(self.clock, limit_commands=3)
         answers: list[Any] = []
-        self.proposals.add([put("a", "1"), Grant(2**70)], answers.extend)
-        self.proposals.add([put("b", "2"), put("c", "3"), put("d", "4")], answers.extend)
+        self.batches.add([put("a", "1"), Grant(2**70)], answers.extend)
+        self.batches.add([put("b", "2"), put("c", "3"), put("d", "4")], answers.extend)
         _, data = self.take()
         self.apply(data)
         kinds = [PutResult, BadRequest, PutResult, PutResult, Overloaded]
@@ -144,16 +144,16 @@ class BatchTests(ProposalsTestCase):
     def test_too_many_together(self) -> None:
         """Commands that do not fit into one batch are divided among several."""
         answers: list[Any] = []
-        self.proposals.add([put("a", "1")] * (BATCH_COMMANDS_MAX + 1), answers.extend)
-        self.proposals.add([put("a", "x" * (BATCH_BYTES_MAX // 3))] * 4, answers.extend)
-        while (taken := self.proposals.next_batch()) is not None:
+        self.batches.add([put("a", "1")] * (BATCH_COMMANDS_MAX + 1), answers.extend)
+        self.batches.add([put("a", "x" * (BATCH_BYTES_MAX // 3))] * 4, answers.extend)
+        while (taken := self.batches.next_batch()) is not None:
             self.apply(taken[1])
         self.assertEqual(len(answers), BATCH_COMMANDS_MAX + 5)
-        self.assertEqual((self.proposals.waiting, self.proposals.waiting_bytes), (0, 0))
+        self.assertEqual((self.batches.waiting, self.batches.waiting_bytes), (0, 0))
 
     def test_nothing(self) -> None:
         """Without commands there is no batch."""
-        self.assertIsNone(self.proposals.next_batch())
+        self.assertIsNone(self.batches.next_batch())
 
     def test_bytes_of_a_batch(self) -> None:
         """A batch ends before it passes its bytes; a command that has more goes alone."""
@@ -163,7 +163,7 @@ class BatchTests(ProposalsTestCase):
             put("a", third), put("b", third), put("c", third), cas("d", whole, whole), put("e", "")
         )
         batches = []
-        while (taken := self.proposals.next_batch()) is not None:
+        while (taken := self.batches.next_batch()) is not None:
             batches.append(decode(taken[1]).commands)
             self.apply(taken[1])
         self.assertEqual([len(batch) for batch in batches], [2, 1, 1, 1])
@@ -173,7 +173,7 @@ class BatchTests(ProposalsTestCase):
         """A batch holds a bounded number of commands; the rest follows in the next, in order."""
         self.add(*(put("a", str(number)) for number in range(BATCH_COMMANDS_MAX + 5)))
         first, second = decode(self.take()[1]), decode(self.take()[1])
-        self.assertIsNone(self.proposals.next_batch())
+        self.assertIsNone(self.batches.next_batch())
         self.assertEqual((len(first.commands), len(second.commands)), (BATCH_COMMANDS_MAX, 5))
         commands = [*first.commands, *second.commands]
         self.assertEqual(commands, [put("a", str(each)) for each in range(BATCH_COMMANDS_MAX + 5)])
@@ -189,7 +189,7 @@ class BatchTests(ProposalsTestCase):
         self.add(put("a", "3"))
         self.assertEqual(decode(self.take()[1]).floor, 2)
         self.apply(second)
-        self.proposals.fail_all("test")
+        self.batches.fail_all("test")
         self.add(put("a", "4"))
         self.assertEqual(decode(self.take()[1]).floor, 4)
 
@@ -198,9 +198,9 @@ class BatchTests(ProposalsTestCase):
         batches = []
         for number in range(WINDOW + 3):
             self.add(put("a", str(number)))
-            if (taken := self.proposals.next_batch()) is not None:
+            if (taken := self.batches.next_batch()) is not None:
                 batches.append(taken[1])
-        self.assertEqual((len(batches), self.proposals.waiting), (WINDOW, WINDOW + 3))
+        self.assertEqual((len(batches), self.batches.waiting), (WINDOW, WINDOW + 3))
         for data in reversed(batches):
             self.apply(data)
         self.assertEqual(len(self.told), WINDOW)
@@ -213,7 +213,7 @@ class BatchTests(ProposalsTestCase):
 class BoundsTests(ProposalsTestCase):
     def test_commands(self) -> None:
         """Beyond its number of commands one more is told Overloaded, until others are answered."""
-        self.proposals = proposals(self.clock, limit_commands=2)
+        self.batches = command_batches(self.clock, limit_commands=2)
         self.add(put("a", "1"), put("b", "1"), put("c", "1"))
         self.assertIsInstance(self.only(), Overloaded)
         _, data = self.take()
@@ -222,15 +222,15 @@ class BoundsTests(ProposalsTestCase):
         self.apply(data)
         self.add(put("e", "1"))
         self.assertEqual(len(self.told), 4)
-        self.assertEqual(self.proposals.waiting, 1)
+        self.assertEqual(self.batches.waiting, 1)
 
     def test_bytes(self) -> None:
         """Bytes are bounded as they are encoded, not by characters."""
         command = put("k", "é" * 100)
-        self.proposals = proposals(self.clock, limit_bytes=2 * len(encode_commands((command,))))
+        self.batches = command_batches(self.clock, limit_bytes=2 * len(encode_commands((command,))))
         self.add(command, command, command)
         self.assertIsInstance(self.only(), Overloaded)
-        self.assertEqual(self.proposals.waiting, 2)
+        self.assertEqual(self.batches.waiting, 2)
 
     def test_not_encodable(self) -> None:
         """A command that cannot be encoded is refused alone, and the batch goes on without it."""
@@ -255,7 +255,7 @@ class ResolveTests(ProposalsTestCase):
         for name in ((2, 2), (1, 1)):
             applied = self.state_machine.apply(MemoryState(), 1, self.data)
             foreign = Applied(*name, applied.sequence, applied.results)
-            self.proposals.resolve(foreign)
+            self.batches.resolve(foreign)
         self.assertEqual(self.told, [])
         self.apply(self.data)
         self.assertEqual(values(self.told), [None])
@@ -276,13 +276,13 @@ class ResolveTests(ProposalsTestCase):
         """A batch under our name that is not ours does not answer some and leave others."""
         applied = self.state_machine.apply(self.state, 1, self.data)
         assert applied.results is not None
-        self.proposals.resolve(Applied(1, 2, self.sequence, applied.results * 2))
+        self.batches.resolve(Applied(1, 2, self.sequence, applied.results * 2))
         self.assertIsInstance(self.only(), OutcomeUnknown)
 
     def test_failing_callback(self) -> None:
         """A callback that raises is logged and hurts no other."""
         self.told.clear()
-        self.proposals.add([put("b", "1")], lambda result: 1 // 0)  # type: ignore[arg-type, return-value]
+        self.batches.add([put("b", "1")], lambda result: 1 // 0)  # type: ignore[arg-type, return-value]
         self.add(put("c", "1"))
         self.apply(self.take()[1])
         self.assertEqual(values(self.told), [None])
@@ -290,7 +290,7 @@ class ResolveTests(ProposalsTestCase):
 
     def test_callback_adds(self) -> None:
         """A callback may add the next command."""
-        self.proposals.add([put("b", "1")], lambda result: self.add(put("c", "1")))
+        self.batches.add([put("b", "1")], lambda result: self.add(put("c", "1")))
         self.apply(self.take()[1])
         self.apply(self.take()[1])
         self.assertEqual(self.read("c"), "1")
@@ -305,22 +305,22 @@ class RefuseTests(ProposalsTestCase):
     def test_definite(self) -> None:
         """A batch that was not accepted is answered with the reason, and forgotten."""
         error = DiskFull("no space")
-        self.proposals.refuse(self.sequence, error)
+        self.batches.refuse(self.sequence, error)
         self.assertIs(self.only(), error)
-        self.assertEqual((self.proposals.waiting, self.proposals.unresolved()), (0, []))
+        self.assertEqual((self.batches.waiting, self.batches.unresolved()), (0, []))
 
     def test_proposed_before(self) -> None:
         """A refusal of a second copy is no answer: the first may have been accepted."""
-        self.proposals.unresolved()
-        self.proposals.refuse(self.sequence, Overloaded("full"))
+        self.batches.unresolved()
+        self.batches.refuse(self.sequence, Overloaded("full"))
         self.assertEqual(self.told, [])
         self.apply(self.data)
         self.assertEqual(values(self.told), [None])
 
     def test_unknown(self) -> None:
         """A refusal of what does not wait is ignored."""
-        self.proposals.refuse(99, Overloaded("full"))
-        self.assertEqual(self.proposals.waiting, 1)
+        self.batches.refuse(99, Overloaded("full"))
+        self.assertEqual(self.batches.waiting, 1)
 
 
 class UnresolvedTests(ProposalsTestCase):
@@ -330,11 +330,11 @@ class UnresolvedTests(ProposalsTestCase):
         first = self.take()
         self.add(put("a", "2"))
         second = self.take()
-        self.assertEqual(self.proposals.unresolved(), [first, second])
+        self.assertEqual(self.batches.unresolved(), [first, second])
         for _, data in (first, first, second, first):
             self.apply(data)
         self.assertEqual(values(self.told), [None, "1"])
-        self.assertEqual(self.proposals.unresolved(), [])
+        self.assertEqual(self.batches.unresolved(), [])
 
     def test_older_than(self) -> None:
         """Only what was last proposed long enough ago is proposed again."""
@@ -343,8 +343,8 @@ class UnresolvedTests(ProposalsTestCase):
         self.clock.advance(1)
         self.add(put("a", "2"))
         self.take()
-        self.assertEqual(self.proposals.unresolved(older_than=1.0), [first])
-        self.assertEqual(self.proposals.unresolved(older_than=1.0), [])
+        self.assertEqual(self.batches.unresolved(older_than=1.0), [first])
+        self.assertEqual(self.batches.unresolved(older_than=1.0), [])
 
 
 class SweepTests(ProposalsTestCase):
@@ -353,38 +353,38 @@ class SweepTests(ProposalsTestCase):
         self.add(put("a", "1"))
         self.take()
         self.clock.advance(4.9)
-        self.proposals.tick()
+        self.batches.tick()
         self.assertEqual(self.told, [])
         self.clock.advance(0.1)
-        self.proposals.tick()
+        self.batches.tick()
         error = self.only()
         assert isinstance(error, OutcomeUnknown)
         self.assertFalse(error.definite)
-        self.assertEqual((self.proposals.unresolved(), self.proposals.waiting), ([], 0))
+        self.assertEqual((self.batches.unresolved(), self.batches.waiting), ([], 0))
 
     def test_gathered(self) -> None:
         """A command that was never proposed gets a definite error."""
         self.add(put("a", "1"))
         self.clock.advance(5)
-        self.proposals.tick()
+        self.batches.tick()
         error = self.only()
         assert isinstance(error, Unavailable)
         self.assertTrue(error.definite)
-        self.assertIsNone(self.proposals.next_batch())
-        self.assertEqual(self.proposals.waiting_bytes, 0)
+        self.assertIsNone(self.batches.next_batch())
+        self.assertEqual(self.batches.waiting_bytes, 0)
 
     def test_waited_before_it_was_proposed(self) -> None:
         """A command that waited for long is not kept waiting by those that came after it."""
         self.add(put("a", "1"))
         self.clock.advance(4)
         self.add(put("b", "1"))
-        while self.proposals.next_batch() is not None:
+        while self.batches.next_batch() is not None:
             pass
         self.clock.advance(1)
-        self.proposals.tick()
+        self.batches.tick()
         self.assertIsInstance(self.only(), OutcomeUnknown)
         self.clock.advance(4)
-        self.proposals.tick()
+        self.batches.tick()
         self.assertEqual(len(self.told), 2)
 
     def test_applied_late(self) -> None:
@@ -392,7 +392,7 @@ class SweepTests(ProposalsTestCase):
         self.add(put("a", "1"))
         _, data = self.take()
         self.clock.advance(5)
-        self.proposals.tick()
+        self.batches.tick()
         self.apply(data)
         self.apply(data)
         self.assertEqual(len(self.told), 1)
@@ -403,7 +403,7 @@ class SweepTests(ProposalsTestCase):
         self.add(put("a", "1"))
         _, late = self.take()
         self.clock.advance(5)
-        self.proposals.tick()
+        self.batches.tick()
         self.add(put("a", "2"))
         self.apply(self.take()[1])
         self.apply(late)
@@ -416,10 +416,10 @@ class FailAllTests(ProposalsTestCase):
         self.add(put("a", "1"))
         self.take()
         self.add(put("b", "1"))
-        self.proposals.fail_all("the node is stopping")
+        self.batches.fail_all("the node is stopping")
         self.assertEqual([type(each) for each in self.told], [Unavailable, OutcomeUnknown])
         self.assertTrue(all("the node is stopping" in str(each) for each in self.told))
-        self.assertEqual((self.proposals.waiting, self.proposals.waiting_bytes), (0, 0))
+        self.assertEqual((self.batches.waiting, self.batches.waiting_bytes), (0, 0))
 
 
 class TokensTests(ProposalsTestCase):
@@ -439,13 +439,13 @@ class TokensTests(ProposalsTestCase):
 
     def put(self, *keys: str) -> None:
         commands = [put(key, "1") for key in keys]
-        self.proposals.add(
+        self.batches.add(
             commands, lambda found: self.answers.update({keys[0]: list(found)}), self.check
         )
 
     def change_tokens(self) -> None:
         """Let another node have added a token."""
-        self.proposals.tokens_changed(change_tokens(self.state_machine, self.state))
+        self.batches.tokens_changed(change_tokens(self.state_machine, self.state))
 
     def test_checked_again(self) -> None:
         """A batch that was refused is checked: some commands fail, the others are repeated."""
@@ -457,7 +457,7 @@ class TokensTests(ProposalsTestCase):
         self.change_tokens()
         self.clock.advance(0.1)
         self.put("p/later")
-        self.assertIsNone(self.proposals.next_batch())  # it waits for those that came before
+        self.assertIsNone(self.batches.next_batch())  # it waits for those that came before
         self.apply(data)
         self.assertEqual([type(each) for each in self.answers["q/c"]], [Forbidden])
         _, again = self.take()
@@ -469,7 +469,7 @@ class TokensTests(ProposalsTestCase):
         kinds = [type(each) for each in self.answers["p/a"]]
         self.assertEqual(kinds, [PutResult, Forbidden, PutResult])
         self.assertEqual(values(self.told), [None])
-        self.assertEqual((self.proposals.waiting, self.proposals.waiting_bytes), (0, 0))
+        self.assertEqual((self.batches.waiting, self.batches.waiting_bytes), (0, 0))
 
     def test_not_proposed_yet(self) -> None:
         """Queued commands are checked again when the tokens change."""
@@ -479,11 +479,11 @@ class TokensTests(ProposalsTestCase):
         self.assertEqual([type(each) for each in self.answers["q/a"]], [Forbidden] * 2)
         self.apply(self.take()[1])
         self.assertEqual(values(self.answers["p/a"]), [None])
-        self.assertEqual((self.proposals.waiting, self.proposals.waiting_bytes), (0, 0))
+        self.assertEqual((self.batches.waiting, self.batches.waiting_bytes), (0, 0))
 
     def test_refused_client_asks_again(self) -> None:
         """A client that is refused when the tokens change may send its next command at once."""
-        self.proposals.add([put("q/a", "1")], lambda result: self.put("p/next"), self.check)
+        self.batches.add([put("q/a", "1")], lambda result: self.put("p/next"), self.check)
         self.put("p/a")
         self.change_tokens()
         _, data = self.take()
@@ -496,7 +496,7 @@ class Journey(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.clock = Clock()
-        self.proposals = proposals(self.clock)
+        self.batches = command_batches(self.clock)
         self.state_machine = StateMachine()
         self.state = MemoryState()
         self.told: dict[int, list[Result | UringError]] = {}
@@ -509,7 +509,7 @@ class Journey(RuleBasedStateMachine):
     @rule(count=st.integers(1, 3))
     def add(self, count: int) -> None:
         for number in range(len(self.told), len(self.told) + count):
-            self.proposals.add([put(str(number), "x")], self.callback(number), self.check)
+            self.batches.add([put(str(number), "x")], self.callback(number), self.check)
 
     def check(self, commands: Sequence[Any]) -> list[UringError | None]:
         return [Forbidden("no") if int(each.key[1:]) % 5 == 0 else None for each in commands]
@@ -517,19 +517,19 @@ class Journey(RuleBasedStateMachine):
     @rule()
     def change_tokens(self) -> None:
         self.token_changes += 1
-        self.proposals.tokens_changed(change_tokens(self.state_machine, self.state))
+        self.batches.tokens_changed(change_tokens(self.state_machine, self.state))
 
     @rule(accepted=st.booleans())
     def take(self, accepted: bool) -> None:
-        while (taken := self.proposals.next_batch()) is not None:
+        while (taken := self.batches.next_batch()) is not None:
             if accepted:
                 self.network.append(taken[1])
             else:
-                self.proposals.refuse(taken[0], Overloaded("full"))
+                self.batches.refuse(taken[0], Overloaded("full"))
 
     @rule()
     def repeat(self) -> None:
-        self.network.extend(data for _, data in self.proposals.unresolved())
+        self.network.extend(data for _, data in self.batches.unresolved())
 
     @rule(data=st.data())
     def lose(self, data: st.DataObject) -> None:
@@ -540,12 +540,12 @@ class Journey(RuleBasedStateMachine):
     def apply(self, data: st.DataObject) -> None:
         if self.network:
             entry = self.network.pop(data.draw(st.integers(0, len(self.network) - 1)))
-            self.proposals.resolve(self.state_machine.apply(self.state, 1, entry))
+            self.batches.resolve(self.state_machine.apply(self.state, 1, entry))
 
     @rule(seconds=st.sampled_from([0.5, 2.5]))
     def wait(self, seconds: float) -> None:
         self.clock.advance(seconds)
-        self.proposals.tick()
+        self.batches.tick()
 
     @invariant()
     def told_the_truth_once(self) -> None:
@@ -563,7 +563,7 @@ class Journey(RuleBasedStateMachine):
                     assert value(answer) is None and stored
         changes = len(list(self.state.iterate(CLIENT))) + self.token_changes
         assert self.state_machine.revision(self.state) == 1 + changes
-        assert self.proposals.waiting == unanswered
+        assert self.batches.waiting == unanswered
 
 
 class JourneyTests(SynchronousTestCase):
