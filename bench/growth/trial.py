@@ -15,7 +15,7 @@ from bench.cluster import ClusterFailed, exact_cpu_seconds_of, fetch
 from bench.growth.inputs import Inputs
 from bench.growth.rows import Order, Row
 from uring.cli.main import main as uring_command
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 CONCURRENCY = 100
 REPEATS = 20
@@ -78,7 +78,7 @@ class Trial(ExitStack):
     def put_all(self, values: Mapping[str, str]) -> None:
         """Store each value in a revision of its own."""
         puts = [{"Put": {"key": key, "store": value}} for key, value in values.items()]
-        for batch in batched(puts, 500):
+        for batch in slices(puts, 500):
             if failed := [each for each in self.post("/kv", batch) if each["code"] >= 300]:
                 raise ClusterFailed(f"a put has failed: {failed[0]}")
 
@@ -133,7 +133,7 @@ class Trial(ExitStack):
 async def in_waves[T, R](call: Callable[[T], Awaitable[R]], arguments: Sequence[T]) -> list[R]:
     """Call with each argument, with the same concurrency at every size."""
     results = []
-    for wave in batched(arguments, CONCURRENCY):
+    for wave in slices(arguments, CONCURRENCY):
         results += await asyncio.gather(*map(call, wave))
     return results
 

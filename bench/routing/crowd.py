@@ -8,7 +8,7 @@ from typing import NamedTuple
 from bench.cluster import START_SECONDS, ClusterFailed
 from bench.routing.application import BODY
 from bench.routing.rooms import EVENT
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 BURST = 50
 """How many requests are in flight while a worker is being filled."""
@@ -56,12 +56,12 @@ class Crowd(ExitStack):
         """Send a request for each key, and leave no connection open."""
         with ExitStack() as stack:
             connections = [stack.enter_context(self._connect()) for _ in range(at_once)]
-            for batch in batched(keys, at_once):
+            for batch in slices(keys, at_once):
                 _exchange(request, dict(zip(connections, batch, strict=False)))
 
     def listen(self, request: Request, keys: Sequence[object]) -> None:
         """Open a stream or a WebSocket for each key."""
-        for batch in batched(keys, BURST):
+        for batch in slices(keys, BURST):
             connections = {self.enter_context(self._connect()): key for key in batch}
             _exchange(request, connections)
             self._listeners += connections

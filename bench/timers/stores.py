@@ -14,7 +14,7 @@ from bench.uring import Uring
 from tests.support.postgres import Postgres
 from uring.client.sync import Client
 from uring.core.recipes.jobs.timers import TimerKeys
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 
 def postgres_cpu_seconds(server: Postgres) -> float:
@@ -74,7 +74,7 @@ class UringStore:
 
     def add_keyed(self, timers: str, dues: Sequence[tuple[str | None, float]]) -> None:
         """Add a timer with a new name for each concurrency key and due time."""
-        for batch in batched(dues, self._BATCH):
+        for batch in slices(dues, self._BATCH):
             arguments = (
                 {"at": datetime.fromtimestamp(due, UTC), "concurrency_key": key}
                 for key, due in batch

@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-from diagrams import databases, internals, introduction, rings, routing
+from diagrams import databases, internals, introduction, rings, routing, strategies
 
 HERE = Path(__file__).parent
 PICTURES = {
@@ -12,6 +12,7 @@ PICTURES = {
     "key-states.svg": routing.key_states,
     "drain.svg": routing.drain,
     "vnodes.svg": rings.vnodes,
+    "strategies.svg": strategies.picture,
     "ring-backup.svg": rings.backup,
     "fencing.svg": databases.fencing,
     "transaction.svg": databases.transaction,

@@ -1,22 +1,21 @@
 """A listing does no work for each row that it could do once."""
 
+import json
 from contextlib import redirect_stdout
 from io import StringIO
 from unittest import mock
+from urllib.request import ProxyHandler, build_opener
 
+from click.testing import CliRunner
+from prometheus_client.parser import text_string_to_metric_families
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.cli.base import CommandTestCase
 from tests.support.job_keys import timer_keys
 from uring.cli.commands import assignments
+from uring.cli.main import main
 from uring.cli.output import show_table
-from uring.cli.timer_sets import failed_timers
-from uring.client import AssignmentInfo, put_op
-from uring.client.calls.keys import KeyCalls
-
-
-def counting(owner, name):
-    return mock.patch.object(owner, name, autospec=True, side_effect=getattr(owner, name))
+from uring.client import put_op
 
 
 class TableTests(SynchronousTestCase):
@@ -34,14 +33,27 @@ class RequestTests(CommandTestCase):
         for name in names:
             stored |= timer_keys("mail", name, -1, error="OSError", failed=True, attempts=1)
         self.client.txn(then=[put_op(*each) for each in stored.items() if each[1] is not None])
-        with counting(KeyCalls, "_run") as requests:
-            found = [each.name for each in failed_timers(self.client, "mail", "")]
-        self.assertEqual(found, names)
-        self.assertLess(requests.call_count, 5)
+        before = self.requests_served()
+        found = self.listed("timers", "list", "mail", "--failed")
+        self.assertEqual([each["name"] for each in found], names)
+        self.assertIn(self.requests_served() - before - 1, range(1, 5))  # one reads the metrics
 
     def test_the_owner_of_a_partition_is_looked_up_once_for_all_its_items(self):
-        items = [AssignmentInfo(name, None, None) for name in "abc"]
-        with counting(assignments, "placement") as lookups:
-            found = assignments._with_owners(self.client, "bots", items)
+        for name in "abc":
+            self.client.assignments("bots").add(name)
+        with mock.patch.object(assignments, "placement", wraps=assignments.placement) as lookups:
+            found = self.listed("assignments", "list", "bots")
         self.assertEqual([each["state"] for each in found], ["unserved"] * 3)
         self.assertEqual(lookups.call_count, 1)
+
+    def listed(self, *words):
+        result = CliRunner().invoke(main, ["-e", self.node.endpoint, "--output", "json", *words])
+        self.assertEqual(result.exit_code, 0, result.output)
+        return list(map(json.loads, result.stdout.splitlines()))
+
+    def requests_served(self):
+        """Return how many requests the node's metrics show, over HTTP and WebSockets."""
+        with build_opener(ProxyHandler({})).open(f"http://{self.node.endpoint}/metrics") as page:
+            families = text_string_to_metric_families(page.read().decode())
+        counters = ("uring_http_answers", "uring_websocket_messages")
+        return sum(it.value for each in families if each.name in counters for it in each.samples)

@@ -56,7 +56,7 @@ class HealthTests(TimersTestCase):
         async def refuse(*arguments):
             raise Forbidden("no")
 
-        refusing, process = self.patch(RepeatableCalls, "_txn", refuse), self.worker()
+        refusing, process = self.patch(RepeatableCalls, "_write", refuse), self.worker()
         self.set("a", after=0)
         self.clock.run_for(1)
         refusing.restore()

@@ -1,11 +1,7 @@
 """The parts of ``uring.integrations.sql`` that need no database."""
 
-import threading
-
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.waiting import WAIT_SECONDS
-from uring.integrations.sql import forks
 from uring.integrations.sql.session_state import changes_session
 
 
@@ -35,23 +31,3 @@ class SessionStateTests(SynchronousTestCase):
             "SELECT pg_advisory_xact_lock(7)",
         ):
             self.assertFalse(changes_session(statement), statement)
-
-
-class ForkTests(SynchronousTestCase):
-    def test_fork_waits_for_a_thread_that_is_inside_the_database(self):
-        self.patch(forks, "WAIT_SECONDS", WAIT_SECONDS)
-        gate = forks._Gate()
-        events = []
-
-        def fork():
-            gate.close()
-            events.append("forked")
-            gate.open()
-
-        forking = threading.Thread(target=fork)
-        with gate.passage():
-            forking.start()
-            forking.join(0.1)
-            events.append("left")
-        forking.join()
-        self.assertEqual(events, ["left", "forked"])

@@ -14,7 +14,7 @@ from bench.growth.trial import REPEATS, Trial
 from uring.client import asyncio as with_asyncio
 from uring.client import twisted as with_twisted
 from uring.client.sync import Client
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 CHANGES = 500
 
@@ -99,7 +99,7 @@ def etcd(trial: Trial) -> None:
     ]
     prefix = {"key": _base64("app/"), "range_end": _base64("app0")}
     with trial.measure("transactions"):
-        replies = [post("/v3/kv/txn", {"success": batch}) for batch in batched(puts, 100)]
+        replies = [post("/v3/kv/txn", {"success": batch}) for batch in slices(puts, 100)]
     first = json.loads(replies[0])["header"]["revision"]
     with trial.measure("a range"):
         post("/v3/kv/range", prefix)
@@ -127,6 +127,6 @@ def settings(trial: Trial) -> None:
         with trial.measure("iterating"):
             dict(live.items())
         with trial.measure("deleting all"):
-            for batch in batched(list(values), 1000):
+            for batch in slices(list(values), 1000):
                 trial.post("/kv", [{"Delete": {"key": key}} for key in batch])
             trial.wait_for("the deletion", lambda: not live)

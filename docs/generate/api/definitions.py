@@ -126,7 +126,11 @@ def _defined(module: str, body: list[ast.stmt]) -> dict[str, Definition]:
         match node:
             case ast.Assign(targets=[ast.Name(name)], value=ast.Name(other)) if other in found:
                 found[name] = found[other]
-            case ast.AnnAssign(target=ast.Name(name)) | ast.Assign(targets=[ast.Name(name)]):
+            case (
+                ast.AnnAssign(target=ast.Name(name))
+                | ast.Assign(targets=[ast.Name(name)])
+                | ast.TypeAlias(name=ast.Name(name))
+            ):
                 found[name] = Definition(module, node, _variable_docstring(following))
             case _ if "overload" in decorators(node):
                 overloads.append(node)

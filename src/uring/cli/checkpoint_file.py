@@ -23,7 +23,7 @@ from uring.core.recipes.jobs.timer_store import NAMES_PER_READ
 from uring.core.recipes.transactions import compare, get_op, put_op
 from uring.core.recipes.values import value_bytes
 from uring.errors import Conflict, OutcomeUnknown, Unavailable, UringError
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 from uring.utils.runtime import threaded
 
 PAUSE_SECONDS = 0.1
@@ -54,7 +54,7 @@ class CheckpointFile:
 
     def load(self) -> str:
         """Return the checkpoint with which the command begins, or "" if there is none."""
-        for keys in batched(self._keys, NAMES_PER_READ):
+        for keys in slices(self._keys, NAMES_PER_READ):
             for item in filter(None, self._client.txn(then=list(map(get_op, keys))).results):
                 self._revision = item.revision if item.key == self._keys[0] else 0
                 return value_bytes(item.value).decode(errors="surrogateescape")

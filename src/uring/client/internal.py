@@ -6,13 +6,12 @@ clients.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from uring.client.wrappers import core_of
 
 if TYPE_CHECKING:
-    from uring.client.calls.keys import KeyCalls
     from uring.client.configuration import (
         Configuration,
     )
@@ -76,11 +75,6 @@ def change_ring(ring: Any, operation: str, **fields: Any) -> Any:
     from uring.utils.runtime.threaded import run
 
     return run(core_of(ring)._calls.change(operation, **fields))
-
-
-def tries_of(calls: KeyCalls, subject: str) -> Iterator[KeyCalls]:
-    """Yield the calls for each attempt of a compare-and-swap loop, within one timeout."""
-    return calls._tries(subject)
 
 
 def data_type_of(timers_or_items: Any) -> DataType:

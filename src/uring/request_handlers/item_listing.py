@@ -17,7 +17,7 @@ from uring.request_handlers.arguments import PAGE_BYTES, Count, Outcome, Reading
 from uring.request_handlers.assignments import item_view
 from uring.request_handlers.named_sets import read_keys
 from uring.request_handlers.partitions import KEYS_PER_READ, read_view
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 ITEMS_PER_READ = 16
 """Even the largest items of one read take only about PAGE_BYTES."""
@@ -56,7 +56,7 @@ async def _read_errors(
     engine: Engine, keys: AssignmentKeys, found: list[tuple[str, KeyValue]], is_stale: bool
 ) -> list[dict[str, Any]]:
     items = []
-    for batch in batched(found, KEYS_PER_READ):
+    for batch in slices(found, KEYS_PER_READ):
         errors = await read_keys(engine, (keys.error(name) for name, _ in batch), is_stale)
         items += [item_view(*each, error) for each, error in zip(batch, errors, strict=True)]
     return items
@@ -67,7 +67,7 @@ async def _read_failing(
 ) -> tuple[list[dict[str, Any]], KeyValue | None]:
     """Return the items that have ``errors``, and the last error if their data fills the page."""
     items, size = [], 0
-    for batch in batched(errors, ITEMS_PER_READ):
+    for batch in slices(errors, ITEMS_PER_READ):
         found = await read_keys(engine, (keys.item(name) for name, _ in batch), is_stale)
         for (name, error), stored in zip(batch, found, strict=True):
             if stored is not None:

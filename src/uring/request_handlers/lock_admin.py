@@ -55,7 +55,7 @@ from uring.request_handlers.arguments import (
     ReadingTask,
 )
 from uring.request_handlers.encoding.values import text_or_base64
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 SEARCH_QUERIES = 16
 """The maximum number of lease queries in one search for locks.
@@ -195,7 +195,7 @@ async def _keys_of(engine: Engine, holder: LeaseHolder, stale: bool) -> list[byt
 async def read_queues(engine: Engine, names: Sequence[bytes], stale: bool = False) -> list[Queue]:
     """Return the queues of the named locks, omitting locks that nobody holds."""
     queues: list[Queue] = []
-    for batch in batched(names, QUEUES_PER_READ):
+    for batch in slices(names, QUEUES_PER_READ):
         first_pages = await read(engine, *map(_page, batch), stale=stale)
         found = [
             await _read_rest(engine, name, page, stale)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, cast
 
 
-def batched[S: Sequence[Any]](items: S, size: int) -> Iterator[S]:
+def slices[S: Sequence[Any]](items: S, size: int) -> Iterator[S]:
     """Yield consecutive slices of at most ``size`` items."""
     return (cast("S", items[start : start + size]) for start in range(0, len(items), size))
 

@@ -10,7 +10,7 @@ from tests.long.recovery.site import soon
 from tests.long.runner import none_of
 from tests.support.waiting import wait_until
 from uring.client.sync import Client
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 UNPAID = "bills WHERE is_open AND name !~ '^(waiting|recurring)/'"
 
@@ -35,7 +35,7 @@ class Ledger:
             f"timestamptz '{first}' + number * interval '{step}' "
             f"FROM generate_series(0, {count - 1}) AS number; ANALYZE bills"
         )
-        for numbers in batched(range(count), 5000):
+        for numbers in slices(range(count), 5000):
             timers = {f"due/{it}": {"at": first + it * step, "data": "token"} for it in numbers}
             self._site.client.timers(BILLS).set_many(timers)
 

@@ -20,14 +20,17 @@ def saved_forms(text):
 
 
 class Trickle:
-    """A pipe that delivers ``step`` bytes at a time."""
+    """A buffered pipe that delivers ``step`` bytes at a time.  ``read`` waits for all of them."""
 
     def __init__(self, data, step=1):
         self._data, self._step, self._place = data, step, 0
 
     def read(self, size):
-        start, self._place = self._place, self._place + min(size, self._step)
+        start, self._place = self._place, self._place + size
         return self._data[start : self._place]
+
+    def read1(self, size):
+        return self.read(min(size, self._step))
 
 
 class Endless:

@@ -19,7 +19,7 @@ from uring.core.etcd_protocol.messages import KeyValue
 from uring.core.recipes.ephemeral_keys import is_keeper_key, is_worker_key
 from uring.errors import BadRequest, Forbidden
 from uring.etcd_engine.address import Login
-from uring.utils.batching import batched, batched_by_size
+from uring.utils.batching import batched_by_size, slices
 from uring.utils.inputs.files import SECRET_BYTES_MAX, InputError, decode, read_limited, read_secret
 
 FOLLOW_SECONDS = 1.0
@@ -72,7 +72,7 @@ class Copy:
                 self._store(batch)
             advance(len(page))
         gone = sorted(self._known.keys() - present.keys())
-        for keys in batched(gone, PAGE_KEYS):
+        for keys in slices(gone, PAGE_KEYS):
             self._delete(keys)
         for key in gone:
             self.refused.pop(self._prefix + key, None)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Hashable, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Mapping
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
@@ -14,6 +14,7 @@ from uring.client.assignments.assignment import Assignment
 from uring.client.assignments.follower import Follower
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX, Work
 from uring.client.data_types import DataType
+from uring.client.jobs.store import ClientStore
 from uring.client.partitions.partitions import Partitions
 from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.results import Item, Owner
@@ -37,11 +38,9 @@ from uring.core.recipes.items import (
     partition_count,
     remove_item,
 )
-from uring.core.recipes.jobs.timer_store import NAMES_PER_READ
-from uring.core.recipes.transactions import get_op
+from uring.core.recipes.jobs.timer_store import Versioned, get_many
 from uring.core.recipes.values import Data
 from uring.errors import NotFound
-from uring.utils.batching import batched
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -161,15 +160,21 @@ class Assignments(Generic[Data]):
         check_text("prefix", prefix)
         check_flag("failing", failing)
         errors = await self._read(self._keys.errors)
+        items: Mapping[str, Item | Versioned]
         if failing and self._data_type.kind is None:
-            items = await self._read_items([*errors])
+            store = ClientStore(self._context.calls, self._context.runtime)
+            keys = {name: self._keys.item(name) for name in errors}
+            stored = await get_many(store, "", [*keys.values()])
+            items = {name: stored[key] for name, key in keys.items() if key in stored}
         else:
             items = await self._read(self._keys.items)
         names = sorted(name for name in items if name.startswith(prefix))
         found = (self._as_info(name, items[name], errors.get(name)) for name in names)
         return [each for each in found if each.error or not failing]
 
-    def _as_info(self, name: str, item: Item, error: Item | None) -> AssignmentInfo[Data]:
+    def _as_info(
+        self, name: str, item: Item | Versioned, error: Item | None
+    ) -> AssignmentInfo[Data]:
         record = ItemRecord.of(item)
         failure = Failure.of(error)
         plain = record.data if record else None
@@ -179,14 +184,6 @@ class Assignments(Generic[Data]):
     async def _read(self, prefix: str) -> dict[str, Item]:
         stored = self._context.calls.keys(prefix)
         return {name: each async for each in stored if (name := self._keys.name_in(each.key))}
-
-    async def _read_items(self, names: Sequence[str]) -> dict[str, Item]:
-        items = {}
-        for batch in batched(names, NAMES_PER_READ):
-            reads = [get_op(self._keys.item(name)) for name in batch]
-            found = await self._context.calls.txn(then=reads, repeatable=True)
-            items.update({name: it for name, it in zip(batch, found.results, strict=True) if it})
-        return items
 
     async def owner(self, name: str) -> Owner | None:
         """Return the :class:`Owner` of the item ``name``, or None if it is unowned or missing."""

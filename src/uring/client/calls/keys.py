@@ -213,23 +213,7 @@ class KeyCalls:
         from uring.client.results import parse_txn
 
         is_repeatable = check_flag("repeatable", repeatable)
-        return parse_txn(await self._txn(compare, then, otherwise, is_repeatable))
-
-    async def _txn(
-        self,
-        compare: Sequence[Mapping[str, Any]],
-        then: Sequence[Mapping[str, Any]],
-        otherwise: Sequence[Mapping[str, Any]],
-        repeatable: bool = False,
-        encode: Encode = encode,
-    ) -> Any:
-        """Like :meth:`txn`, but return the raw JSON result, to avoid parsing all of it."""
-        fields = {
-            "compare": as_list("compare", compare),
-            "then": as_list("then", then),
-            "else": as_list("otherwise", otherwise),
-        }
-        return (await self._write("Txn", fields, repeatable, encode)).expect(200).data
+        return parse_txn(await raw_txn(self, compare, then, otherwise, is_repeatable))
 
     async def grant(self, ttl: float | timedelta) -> int:
         """Create a lease, and return its ID.
@@ -275,24 +259,6 @@ class KeyCalls:
             return None  # already revoked by an earlier attempt, whose response was lost
         raise NotFound("the lease does not exist, or has expired")
 
-    def _tries(self, subject: str) -> Iterator[KeyCalls]:
-        """Yield a KeyCalls object for each attempt of a compare-and-swap loop.
-
-        All attempts share one timeout.  Raises Unavailable when there is no time for another
-        attempt.
-        """
-        transport = self._transport
-        limits = self._limits
-        began = transport.seconds()
-        spent = 0.0
-        for tries in count(1):
-            yield KeyCalls(transport, limits.after(spent))
-            spent = transport.seconds() - began
-            # Stop early if the next attempt might time out, because its outcome would be unknown.
-            if spent + (2 * spent / tries if tries > 2 else 0) >= limits.timeout:
-                break
-        raise Unavailable(f"{subject} kept changing for {limits.timeout:g} s; try again")
-
     async def _run(self, command: Command) -> Answer:
         """Send ``command``, and return the reply, even if it is an error."""
         answer = await self._transport.ask(command, self._limits)
@@ -322,6 +288,46 @@ class KeyCalls:
             # without that key.
             del fields["idempotency_key"]
         return await self._run(Command(name, fields, repeatable, encode=encode))
+
+
+# The client inherits from KeyCalls, so a method would be part of its public API.  The following are
+# functions, because they are only for uring's own recipes.
+
+
+async def raw_txn(
+    calls: KeyCalls,
+    compare: Sequence[Mapping[str, Any]],
+    then: Sequence[Mapping[str, Any]],
+    otherwise: Sequence[Mapping[str, Any]],
+    repeatable: bool = False,
+    encode: Encode = encode,
+) -> Any:
+    """Like :meth:`KeyCalls.txn`, but return the raw JSON result, to avoid parsing all of it."""
+    fields = {
+        "compare": as_list("compare", compare),
+        "then": as_list("then", then),
+        "else": as_list("otherwise", otherwise),
+    }
+    return (await calls._write("Txn", fields, repeatable, encode)).expect(200).data
+
+
+def tries_of(calls: KeyCalls, subject: str) -> Iterator[KeyCalls]:
+    """Yield a KeyCalls object for each attempt of a compare-and-swap loop.
+
+    All attempts share one timeout.  Raises Unavailable when there is no time for another
+    attempt.
+    """
+    transport = calls._transport
+    limits = calls._limits
+    began = transport.seconds()
+    spent = 0.0
+    for tries in count(1):
+        yield KeyCalls(transport, limits.after(spent))
+        spent = transport.seconds() - began
+        # Stop early if the next attempt might time out, because its outcome would be unknown.
+        if spent + (2 * spent / tries if tries > 2 else 0) >= limits.timeout:
+            break
+    raise Unavailable(f"{subject} kept changing for {limits.timeout:g} s; try again")
 
 
 async def read_pages(calls: KeyCalls, prefix: str, limit: int = 1000) -> AsyncIterator[Page]:

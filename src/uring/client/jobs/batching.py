@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import Any
 
-from uring.client.calls.keys import KeyCalls
+from uring.client.calls.keys import KeyCalls, raw_txn
 from uring.client.errors import RETRY_SECONDS, is_transient, parsing
 from uring.client.jobs.session import JobSession
 from uring.client.results import Item
@@ -219,7 +219,7 @@ class Exchange:
         operations = [each for step in batch for each in step.operations]
         calls = self._session.calls if any(step.once for step in batch) else self._calls
         try:
-            done = await calls._txn(conditions, operations, (), True, encode_trusted)
+            done = await raw_txn(calls, conditions, operations, (), True, encode_trusted)
             with parsing(done, "the result of a transaction"):
                 revision = int(done["revision"]) if done["succeeded"] else 0
                 results = done["results"]

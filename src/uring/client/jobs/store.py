@@ -8,7 +8,7 @@ from typing import Any
 
 from attrs import frozen
 
-from uring.client.calls.keys import KeyCalls
+from uring.client.calls.keys import KeyCalls, raw_txn, tries_of
 from uring.client.results import Item, cursor_after, parse_txn
 from uring.client.transport.json_text import encode_trusted
 from uring.core.recipes.jobs.timer_store import SCANNED_MAX, Scan, Scanned, Versioned
@@ -45,11 +45,13 @@ class ClientStore:
 
     async def commit(self, expected: Mapping[str, int], changes: Mapping[str, str | None]) -> bool:
         conditions = [compare(key, "revision", each) for key, each in expected.items()]
-        done = await self.calls._txn(conditions, as_operations(changes), (), encode=encode_trusted)
+        done = await raw_txn(
+            self.calls, conditions, as_operations(changes), (), encode=encode_trusted
+        )
         return parse_txn(done).succeeded
 
     def tries(self, subject: str) -> Iterator[ClientStore]:
-        return (ClientStore(calls, self.runtime) for calls in self.calls._tries(subject))
+        return (ClientStore(calls, self.runtime) for calls in tries_of(self.calls, subject))
 
     async def map[T](self, work: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
         results = []

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from uring.client.calls.cluster_time import read_origin, trusts_own_clock
-from uring.client.calls.keys import KeyCalls
+from uring.client.calls.keys import KeyCalls, raw_txn, tries_of
 from uring.client.errors import parsing
 from uring.client.transport.commands import Command
 from uring.core.rate_limits.storage import SHARING_SECONDS, Now, Storage, StoredKey
@@ -33,7 +33,7 @@ class ClientStorage(Storage[KeyCalls]):
         return shared.get(None) or shared.setdefault(None, cls(context))
 
     def _tries(self, subject: str) -> Iterator[KeyCalls]:
-        return self._context.calls._tries(subject)
+        return tries_of(self._context.calls, subject)
 
     async def _look(self, calls: KeyCalls, key: str) -> StoredKey:
         answer = (await calls._run(Command("Look", {"key": key}))).expect(200, 404)
@@ -41,7 +41,7 @@ class ClientStorage(Storage[KeyCalls]):
             return StoredKey.parse(answer.data) if answer.code == 200 else StoredKey()
 
     async def _commit(self, calls: KeyCalls, txn: Transaction) -> tuple[bool, StoredKey]:
-        done = await calls._txn(*txn)
+        done = await raw_txn(calls, *txn)
         with parsing(done, "the result of a transaction"):
             return done["succeeded"], StoredKey.parse(done["results"][0])
 

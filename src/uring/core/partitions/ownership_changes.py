@@ -22,7 +22,7 @@ from uring.core.partitions.loads import Loads, Noted, next_sample, read_loads
 from uring.core.partitions.model import Owned, Ownership, Partitions, stored
 from uring.core.partitions.move_history import MoveLog, Reason
 from uring.core.partitions.probation import Crashes
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 CHANGES_MAX = 2000
 """The maximum number of ownership changes per transaction.
@@ -298,5 +298,5 @@ class _Changes:
 
 def _grouped(ops: Sequence[Op]) -> Iterator[Txn]:
     """Split ``ops`` into nested transactions, to stay within the operation limit per level."""
-    for group in batched(ops, GROUP_MAX):
+    for group in slices(ops, GROUP_MAX):
         yield Txn((), tuple(group))

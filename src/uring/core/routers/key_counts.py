@@ -11,7 +11,7 @@ from uring.core.keyspace.commands import GetLease, GetLeases, Range
 from uring.core.keyspace.records import CLIENT
 from uring.core.recipes import routers
 from uring.errors import Forbidden
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 _LEASES_PER_READ = 100
 
@@ -28,7 +28,7 @@ async def _count_in_node(
     engine: Engine, name: str, leases: Sequence[int], stale: bool
 ) -> dict[int, int]:
     counts = {}
-    for batch in batched(leases, _LEASES_PER_READ):
+    for batch in slices(leases, _LEASES_PER_READ):
         # A listing has the count, and reads only a lease's first few keys.
         listings = [GetLeases(each - 1, 1) for each in batch]
         # Look for the reports at the same revision, because a worker can add one at any time.

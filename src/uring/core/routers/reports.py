@@ -11,7 +11,7 @@ from uring.core.keyspace.commands import Range, RangeResult
 from uring.core.keyspace.ranges import prefix_range
 from uring.core.recipes.worker_reports import TOO_MANY, WorkerReport, decode_reports
 from uring.errors import Forbidden, UringError
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 REPORTS_MAX = 2000
 """The limit for one router or ring, like FOLDER_BYTES_MAX."""
@@ -35,7 +35,7 @@ async def read_folders(engine: Engine, prefixes: Iterable[str]) -> list[ReportFo
     """Return the reports under each prefix.  This neither raises nor waits for a leader."""
     folders = [ReportFolder(each) for each in prefixes]
     reader = _Reader(engine)
-    for batch in batched(folders, _FOLDERS_PER_READ):
+    for batch in slices(folders, _FOLDERS_PER_READ):
         await reader.read(batch)
     await compute(engine, reader.decode, reader.size > _PAGE_BYTES)
     return folders

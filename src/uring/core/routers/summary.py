@@ -25,7 +25,7 @@ from uring.core.recipes import routers
 from uring.core.routers.key_counts import count_keys
 from uring.core.routers.reports import ReportFolder, read_folders
 from uring.core.routers.workers import WORKERS_MAX, WorkerView, views_of, workers_range
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 ROUTERS_MAX = 200
 _ROUTERS_PER_READ = 10
@@ -101,7 +101,7 @@ async def _read_names(
 async def _read_routers(engine: Engine, names: Sequence[str], stale: bool) -> list[_Router]:
     """The result ends with the router that brings its workers to WORKERS_MAX."""
     found: list[_Router] = []
-    for batch in batched(names, _ROUTERS_PER_READ):
+    for batch in slices(names, _ROUTERS_PER_READ):
         pages = await read(engine, *map(workers_range, batch), stale=stale)
         for name, page in zip(batch, pages, strict=True):
             if sum(len(each.workers) for each in found) >= WORKERS_MAX:

@@ -1,26 +1,24 @@
-"""Sends etcd API calls to whichever member can serve them, with failover, retries and login."""
+"""Sends etcd API calls to whichever member can serve them, with failover and retries."""
 
 from collections.abc import Callable
 from copy import copy
 from functools import partial
 from typing import Any
-from weakref import WeakSet
 
-from google.protobuf.message import DecodeError, Message
+from google.protobuf.message import Message
 
 from uring.core.etcd_protocol import messages as m
-from uring.core.keyspace.commands import Range
-from uring.core.keyspace.keys import AUTH
 from uring.core.recipes.known_cluster import REPLACED, KnownCluster
-from uring.errors import OtherCluster, OutcomeUnknown, Unavailable, UringError
+from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.etcd_engine.address import EtcdAddress
 from uring.etcd_engine.grpc import errors
 from uring.etcd_engine.grpc.connection import ClientCall, Dialer, GrpcConnection
-from uring.etcd_engine.grpc.errors import CallFailed, Kind, LoginFailed, Refusal
-from uring.etcd_engine.grpc.methods import AUTHENTICATE, RANGE, Method
-from uring.etcd_engine.translation import Translation
+from uring.etcd_engine.grpc.errors import CallFailed, Kind, Refusal
+from uring.etcd_engine.grpc.identity import IdentityCheck
+from uring.etcd_engine.grpc.login import Authenticator
+from uring.etcd_engine.grpc.methods import AUTHENTICATE, Method
 from uring.utils.backoff import backoff_delay
-from uring.utils.runtime.base import Runtime, Task, resolve
+from uring.utils.runtime.base import Runtime, Task
 from uring.utils.runtime.errors import TlsFailed, Unreachable, etcd_unreachable, is_about_etcd
 from uring.utils.runtime.network import Network
 
@@ -33,14 +31,6 @@ LOGINS_MAX = 3
 
 Several may be needed, because a lagging member can reject even a new auth token.
 """
-REFUSED_LOGIN_SECONDS = 1.0
-"""How long to wait before retrying a rejected password, in seconds.
-
-The wait protects etcd, which spends about 0.1 s on every password check.
-"""
-_HOW_TO_LOG_IN = (
-    "name a user and the file of its password: etcd://NAME@HOST:PORT?password-file=FILE"
-)
 
 
 class Channel:
@@ -61,26 +51,17 @@ class Channel:
     ) -> None:
         self.endpoints = list(dict.fromkeys(address.endpoints))
         self.cluster = cluster or KnownCluster(runtime, len(self.endpoints))
-        self.cluster.followers[self] = None
-        self._verified: WeakSet[GrpcConnection] = WeakSet()
-        """The connections that are known to lead to :attr:`cluster`."""
-        self._probe = Translation(address.prefix).range(Range(AUTH)).SerializeToString()
+        self._identity = IdentityCheck(self.cluster, address)
         self.dialer = Dialer(network, address.ca, address.certificate)
         self._runtime = runtime
-        self._login = address.login
         self._timeout = timeout
         self._wait_for_ready = wait_for_ready
         self._current = 0
         self._moves = 0
         self._connections: dict[str, list[GrpcConnection]] = {each: [] for each in self.endpoints}
         self._openings: dict[str, Task[None]] = {}
-        self._token: str | None = None if self._login else ""
-        """The etcd auth token: None if a login is needed, and empty if no token is used."""
-        self._logging_in: Task[None] | None = None
-        self._refused_until = 0.0
         self._is_closed = False
-        if self._login is not None:
-            self._login.read_password()
+        self._login = Authenticator(address.login, runtime, partial(self.call, AUTHENTICATE))
 
     @property
     def endpoint(self) -> str:
@@ -100,13 +81,11 @@ class Channel:
             reasons.append(str(error) if is_known else f"{endpoint} (no answer)")
         return etcd_unreachable(", ".join(reasons))
 
-    def cluster_replaced(self) -> None:
-        self._verified.clear()
-
     async def close(self) -> None:
         """Close all connections, failing the calls in flight."""
         self._is_closed = True
-        for task in filter(None, [self._logging_in, *self._openings.values()]):
+        await self._login.close()
+        for task in list(self._openings.values()):
             task.cancel()
             await task.wait()
         for connection in [each for found in self._connections.values() for each in found]:
@@ -195,17 +174,17 @@ class Channel:
         function discards the token.  Raise Unavailable if connecting or logging in fails.  The call
         is aborted when the channel fails over to another member.
         """
-        token = await self._valid_token(ATTEMPT_SECONDS)
+        token = await self._login.valid_token(ATTEMPT_SECONDS + PAUSE_SECONDS_MAX)
         endpoint = self.endpoint
         connection = await self._connect(endpoint, ATTEMPT_SECONDS)
-        if failure := await self._verify(connection, endpoint, token, ATTEMPT_SECONDS):
+        if failure := await self._identity.verify(connection, endpoint, token, ATTEMPT_SECONDS):
             if failure.kind is Kind.NEEDS_LOGIN:
-                self._forget_token(token)
+                self._login.forget(token)
             raise Unavailable(f"{endpoint} ({failure})")
         if endpoint != self.endpoint:
             raise Unavailable(f"{endpoint} is not used any more")
         connection.start(call, method.name, token, request.SerializeToString(), is_last=False)
-        return connection, partial(self._forget_token, token)
+        return connection, partial(self._login.forget, token)
 
     def _is_worth_another_round(self, failures: dict[str, Exception]) -> bool:
         hopeless = TlsFailed if self._wait_for_ready else Unreachable
@@ -239,105 +218,27 @@ class Channel:
         Raise CallFailed if the call fails, and Unavailable if connecting or logging in fails.
         """
         for _ in range(LOGINS_MAX):
-            token = "" if method is AUTHENTICATE else self._token
+            token = "" if method is AUTHENTICATE else self._login.token
             if token is None:
-                token = await self._valid_token(self._timeout)
+                token = await self._login.valid_token(self._timeout + PAUSE_SECONDS_MAX)
             connection = self._usable(endpoint) or await self._connect(endpoint, limit)
             failure = None
             if generation is not None:
-                failure = await self._verify(connection, endpoint, token, limit)
+                failure = await self._identity.verify(connection, endpoint, token, limit)
                 if generation != self.cluster.generation:
                     raise Unavailable(REPLACED)
             if failure is None:
                 known = self.cluster.revision
-                messages, failure = await self._exchange(
-                    connection, method, token, data, limit, can_move
-                )
+                messages, failure = await connection.exchange(method, token, data, limit, can_move)
             if failure is None:
-                response = _response(method, messages)
+                response = method.parse(messages)
                 if generation == self.cluster.generation and response.HasField("header"):
-                    self._note(connection, response.header, known)
+                    self._identity.note(connection, response.header, known)
                 return response
-            # Without an auth token, etcd takes the user from the client certificate's Common Name.
-            # If that user is denied permission, log in and try again.
-            is_anonymous = self._login is not None and not token and method is not AUTHENTICATE
-            is_denied = is_anonymous and errors.PERMISSION_DENIED in str(failure)
-            if failure.kind is not Kind.NEEDS_LOGIN and not is_denied:
+            if not self._login.would_help(failure, token, method):
                 raise failure
-            if self._login is None:
-                raise LoginFailed(f"etcd requires a login ({failure}); {_HOW_TO_LOG_IN}")
-            self._forget_token(token)
+            self._login.forget(token)
         raise CallFailed(f"it does not accept a new token ({failure})", Kind.NOT_STARTED)
-
-    async def _verify(
-        self, connection: GrpcConnection, endpoint: str, token: str, limit: float
-    ) -> CallFailed | None:
-        """Return why ``connection`` may lead to another cluster, or None if it does not."""
-        cluster = self.cluster
-        expected = cluster.expectation
-        generation = cluster.generation
-        if connection in self._verified or not expected.revision:
-            return None
-        messages, failure = await self._exchange(connection, RANGE, token, self._probe, limit, True)
-        try:
-            if failure is not None:
-                raise failure
-            header = _response(RANGE, messages).header
-            expected.require_id(_id_in(header))
-            expected.require_revision(header.revision)
-        except CallFailed as problem:
-            if errors.NO_LEADER in str(problem):
-                cluster.answered()
-            is_in_doubt = problem.kind is Kind.IN_DOUBT  # but the call itself was not sent
-            return CallFailed(str(problem), Kind.NOT_STARTED) if is_in_doubt else problem
-        except OtherCluster as proof:
-            cluster.refused(endpoint, proof, generation)
-            return CallFailed(str(proof), Kind.NOT_STARTED)
-        if generation == cluster.generation:
-            self._note(connection, header, 0)
-        return None
-
-    def _note(self, connection: GrpcConnection, header: m.ResponseHeader, known: int) -> None:
-        """Record a response to a request that was sent when the revision ``known`` had been seen.
-
-        A connection to a proxy outlives the cluster behind it, so any doubt causes another check.
-        """
-        if not header.cluster_id:  # a proxy's own response
-            return
-        if self.cluster.id in ("", _id_in(header)) and header.revision >= known:
-            self._verified.add(connection)
-            self.cluster.answered(header.revision, _id_in(header))
-        else:
-            self._verified.discard(connection)
-
-    async def _exchange[R: m.Response](
-        self,
-        connection: GrpcConnection,
-        method: Method[R],
-        token: str,
-        data: bytes,
-        limit: float,
-        can_move: bool,
-    ) -> tuple[list[bytes], CallFailed | None]:
-        """Send one request.  Return the response messages, and the failure or None."""
-        ended = self._runtime.future()
-        messages = list[bytes]()
-
-        def received(message: bytes) -> None:
-            messages.append(message)
-            connection.half_close(call)
-
-        call = ClientCall(
-            received, partial(resolve, ended), self._runtime.seconds() + limit, can_move
-        )
-        try:
-            connection.start(call, method.name, token, data, is_last=not method.is_stream)
-            failure = await ended
-        finally:
-            connection.cancel(call)
-        # etcd's gRPC proxy ends a stream with an error even after a successful response, so ignore
-        # the failure if a response has arrived.
-        return messages, None if method.is_stream and messages else failure
 
     # -- connections -----------------------------------------------------------------------------
 
@@ -362,7 +263,8 @@ class Channel:
             # A timeout here does not cancel the connection attempt, which other calls may share.
             if left <= 0 or not await opening.wait(left):
                 raise Unreachable(f"{endpoint} (no answer)")
-            self._require_success(opening)
+            self._require_open()
+            errors.raise_shared_error(opening)
         return connection
 
     async def _open(self, endpoint: str) -> None:
@@ -373,65 +275,7 @@ class Channel:
 
     def _require_open(self) -> None:
         if self._is_closed:
-            raise Unavailable("the connection to etcd was closed")
-
-    def _require_success(self, task: Task[None]) -> None:
-        self._require_open()
-        if isinstance(task.error, UringError):
-            # Several callers share the task, so raise a copy of its error to give each caller a
-            # separate traceback.
-            raise copy(task.error)
-        task.result()
-
-    # -- the login -------------------------------------------------------------------------------
-
-    def _forget_token(self, token: str) -> None:
-        if self._login is not None and self._token == token:
-            self._token = None
-
-    async def _valid_token(self, limit: float) -> str:
-        """Return the etcd auth token, logging in if needed.  Concurrent callers share one login.
-
-        Raise Unavailable if the login fails, or takes too long.
-        """
-        while self._token is None:
-            self._require_open()
-            task = self._logging_in
-            if task is None or (task.is_done and self._runtime.seconds() >= self._refused_until):
-                task = self._logging_in = self._runtime.start(self._log_in())
-            if not await task.wait(limit + PAUSE_SECONDS_MAX):
-                raise Unavailable("etcd has not answered the login in time")
-            self._require_success(task)
-        return self._token
-
-    async def _log_in(self) -> None:
-        assert self._login is not None
-        try:
-            request = m.AuthenticateRequest(
-                name=self._login.name, password=self._login.read_password()
-            )
-            self._token = (await self.call(AUTHENTICATE, request)).token
-        except (Refusal, ValueError) as problem:
-            if errors.LOGIN_IS_OFF in str(problem):
-                # Authentication is disabled in etcd, so send no token until etcd asks for one.
-                self._token = ""
-                return
-            self._refused_until = self._runtime.seconds() + REFUSED_LOGIN_SECONDS
-            raise LoginFailed(f"{self._login.name!r} cannot log in to etcd: {problem}") from None
-
-
-def _response[R: m.Response](method: Method[R], messages: list[bytes]) -> R:
-    try:
-        response = method.response.FromString(messages[0])
-    except IndexError, DecodeError:
-        response = None
-    if response is None or (method.has_header and not response.HasField("header")):
-        raise CallFailed("it does not respond like etcd", Kind.IN_DOUBT)
-    return response
-
-
-def _id_in(header: m.ResponseHeader) -> str:
-    return f"{header.cluster_id:016x}"
+            raise Unavailable(errors.CLOSED)
 
 
 def _in_doubt(problem: object) -> OutcomeUnknown:

@@ -3,7 +3,8 @@
 import ssl
 import struct
 from collections.abc import Callable
-from functools import lru_cache
+from functools import lru_cache, partial
+from typing import Any
 from urllib.parse import unquote
 
 import hpack
@@ -11,7 +12,8 @@ import hpack
 from uring.core.etcd_protocol import http2_frames as h2
 from uring.core.etcd_protocol.http2_frames import NUMBER, frame
 from uring.etcd_engine.grpc.errors import CallFailed, Kind
-from uring.utils.runtime.base import Cancellable, Condition, Runtime
+from uring.etcd_engine.grpc.methods import Method
+from uring.utils.runtime.base import Cancellable, Condition, Runtime, resolve
 from uring.utils.runtime.endpoints import SECURE, host_and_port
 from uring.utils.runtime.errors import TlsFailed, TlsNotSpoken, Unreachable, standard_tls_failure
 from uring.utils.runtime.frames import FrameDecoder
@@ -234,6 +236,34 @@ class GrpcConnection:
         self._unsent.append(frame(_HEADERS, h2.END_HEADERS, call.number, block))
         self._check_soon()
         self.send(call, message, is_last)
+
+    async def exchange(
+        self,
+        method: Method[Any],
+        token: str,
+        data: bytes,
+        limit: float,
+        can_move: bool,
+    ) -> tuple[list[bytes], CallFailed | None]:
+        """Send one request.  Return the response messages, and the failure or None."""
+        ended = self._runtime.future()
+        messages = list[bytes]()
+
+        def received(message: bytes) -> None:
+            messages.append(message)
+            self.half_close(call)
+
+        call = ClientCall(
+            received, partial(resolve, ended), self._runtime.seconds() + limit, can_move
+        )
+        try:
+            self.start(call, method.name, token, data, is_last=not method.is_stream)
+            failure = await ended
+        finally:
+            self.cancel(call)
+        # etcd's gRPC proxy ends a stream with an error even after a successful response, so ignore
+        # the failure if a response has arrived.
+        return messages, None if method.is_stream and messages else failure
 
     def send(self, call: ClientCall, message: bytes, is_last: bool = False) -> None:
         if call.number in self._calls:

@@ -4,11 +4,15 @@ Errors are recognised by their message, because the status codes differ between 
 example, a learner responds with UNAVAILABLE in etcd 3.5, but with FAILED_PRECONDITION in 3.6.
 """
 
+from copy import copy
 from enum import Enum
 
 from uring import errors
 from uring.core.etcd_protocol.messages import Code
 from uring.errors import Unavailable, UringError
+from uring.utils.runtime.base import Task
+
+CLOSED = "the connection to etcd was closed"
 
 
 class Kind(Enum):
@@ -130,3 +134,10 @@ def full_in_doubt(refusal: Refusal) -> errors.OutcomeUnknown:
 
 class LoginFailed(Unavailable):
     """etcd requires a login, or has rejected the password."""
+
+
+def raise_shared_error(task: Task[None]) -> None:
+    """Raise the error of a finished task that several callers share, if it has failed."""
+    if isinstance(task.error, UringError):
+        raise copy(task.error)  # a copy gives each caller a separate traceback
+    task.result()

@@ -1,8 +1,10 @@
 """The gRPC methods of etcd's API that uring calls."""
 
 from attrs import frozen
+from google.protobuf.message import DecodeError
 
 from uring.core.etcd_protocol import messages as m
+from uring.etcd_engine.grpc.errors import CallFailed, Kind
 
 
 @frozen
@@ -19,6 +21,16 @@ class Method[R: m.Response]:
     If so, the client keeps its side of the stream open until the response arrives, because etcd's
     gRPC proxy treats a half-close as the end of the call.
     """
+
+    def parse(self, messages: list[bytes]) -> R:
+        """Decode the first of a call's response messages.  Raise CallFailed if it is not etcd's."""
+        try:
+            response = self.response.FromString(messages[0])
+        except IndexError, DecodeError:
+            response = None
+        if response is None or (self.has_header and not response.HasField("header")):
+            raise CallFailed("it does not respond like etcd", Kind.IN_DOUBT)
+        return response
 
 
 RANGE = Method("KV/Range", m.RangeResponse, is_read=True)

@@ -26,8 +26,8 @@ from uring.integrations.private_parts import (
 )
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
 from uring.integrations.sql.deadlines import deadline
-from uring.integrations.sql.forks import delaying_forks
 from uring.integrations.sql.pool_checks import BoundedCheck, checking_out
+from uring.utils.runtime.threaded import delaying_forks
 
 log = logging.getLogger("uring.django")
 _PARAMETER = re.compile(r":(\w+)")

@@ -31,7 +31,7 @@ from uring.integrations.sql.database_errors import is_conflict
 from uring.integrations.sql.deadlines import deadline, is_closed
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.integrations.sql.table_access import qualified_name
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 LOCK = "lock"
 RUN = "run"
@@ -249,7 +249,7 @@ class FenceTable:
         """Given the ID of a run for each key, return the keys whose run has a row."""
         keys = {(digest_of(f"{RUN} {key}"), run_id): key for key, run_id in runs.items()}
         recorded = set()
-        for batch in batched(list(keys), READ_AT_ONCE):
+        for batch in slices(list(keys), READ_AT_ONCE):
             values = [sql_list(f"run{index}_", pair) for index, pair in enumerate(batch)]
             rows = self.connection.execute(
                 f"SELECT digest, run FROM (VALUES {', '.join(listed for listed, _ in values)}) "

@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 
 from uring.client import Item, compare, delete_op, get_op, put_op
-from uring.client.calls.keys import KeyCalls
-from uring.client.internal import context_of, data_type_of, tries_of
+from uring.client.calls.keys import KeyCalls, tries_of
+from uring.client.internal import context_of, data_type_of
 from uring.client.jobs.timers.editing.changes import Changed
 from uring.client.wrappers import core_of
 from uring.core.recipes.assignments import AssignmentKeys

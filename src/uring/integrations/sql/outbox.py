@@ -46,7 +46,7 @@ from uring.integrations.sql.outbox_table import (
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.integrations.sql.table_access import Access
 from uring.integrations.sql.timer_cancellation import running_timer
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 BUSY_SECONDS = 0.1
 """How long a relay waits for SQLite's write lock after a commit.
@@ -86,7 +86,7 @@ def _batches(sets: Mapping[str, str]) -> list[tuple[str, Sequence[str]]]:
     grouped = defaultdict(list)
     for digest, timers in sets.items():
         grouped[timers].append(digest)
-    return [(timers, it) for timers in grouped for it in batched(grouped[timers], BATCH_ROWS)]
+    return [(timers, it) for timers in grouped for it in slices(grouped[timers], BATCH_ROWS)]
 
 
 def _relay_all(relay: Relay, reservations: Iterable[Reservation]) -> None:
@@ -217,7 +217,7 @@ class Outbox:
             free = [] if locks_all else [each for each in free if each not in caller.changed]
             if not caller.is_shared:
                 self._apply_locked(locked)
-        for batch in batched(free, BATCH_ROWS):
+        for batch in slices(free, BATCH_ROWS):
             self._flush(batch)
 
     def _apply_locked(self, digests: Collection[str]) -> None:

@@ -15,8 +15,7 @@ from typing import Any, Self
 from attrs import evolve, frozen
 
 from uring.client import Item, compare, put_op
-from uring.client.calls.keys import KeyCalls
-from uring.client.internal import tries_of
+from uring.client.calls.keys import KeyCalls, tries_of
 from uring.core.recipes import assignments
 from uring.core.recipes.jobs import timers
 from uring.core.recipes.jobs.timer_changes import TimerChange

@@ -22,7 +22,7 @@ from uring.integrations.sql.outbox_table import (
 )
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.integrations.sql.table_access import use_shared_table
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 PREFIX = "/"
 LOCK_SECONDS = 0.1
@@ -59,7 +59,7 @@ class Placeholders:
     def insert(self, names: Collection[str]) -> set[str]:
         """Give each name that has no row a placeholder, and return those whose row is locked."""
         locked: set[str] = set()
-        batches = list(batched(list(names), BATCH_ROWS))
+        batches = list(slices(list(names), BATCH_ROWS))
         while batches:
             batch = batches.pop()
             try:
@@ -68,7 +68,7 @@ class Placeholders:
                 if len(batch) == 1:
                     locked.update(batch)
                 else:
-                    batches += batched(batch, (len(batch) + 1) // 2)
+                    batches += slices(batch, (len(batch) + 1) // 2)
         return locked
 
     def remaining(self, names: Collection[str]) -> set[str]:

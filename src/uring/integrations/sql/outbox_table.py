@@ -38,7 +38,7 @@ from uring.integrations.sql.table_access import (
     outbox_access,
     use_shared_table,
 )
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 BATCH_ROWS = 500
 RESERVATION_SECONDS = 3
@@ -184,7 +184,7 @@ def write_rows(backend: Backend, connection: Connection, rows: Collection[Row]) 
 
 def _write_rows(connection: Connection, prefix: str, rows: Collection[Row]) -> None:
     # Sort the rows, so that all transactions lock them in the same order and do not deadlock.
-    for batch in batched(sorted(rows), _INSERTED_ROWS):
+    for batch in slices(sorted(rows), _INSERTED_ROWS):
         new = {row.digest: row for row in batch}
         # Inside a transaction, the existing rows stay locked, so this loop runs once.  In
         # autocommit mode, a row can change or be deleted before the merge, which is then
@@ -321,7 +321,7 @@ class OutboxTable:
 
     def read(self, digests: Collection[str]) -> list[Row]:
         with self._connect() as connection:
-            batches = batched(list(digests), BATCH_ROWS)
+            batches = slices(list(digests), BATCH_ROWS)
             return [row for it in batches for row in read_rows(connection, self.backend.prefix, it)]
 
     def oldest(self, seconds: int) -> Row | None:

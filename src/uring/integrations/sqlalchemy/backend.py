@@ -25,7 +25,6 @@ from sqlalchemy.util import await_only, greenlet_spawn
 from uring.client.workers.tracing import without_root_spans
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
 from uring.integrations.sql.bounded_calls import WAIT_SECONDS, BoundedCalls
-from uring.integrations.sql.forks import delaying_forks
 from uring.integrations.sql.pool_checks import checking_out
 from uring.integrations.sqlalchemy.binds import bind_of
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks, log
@@ -40,6 +39,7 @@ from uring.integrations.sqlalchemy.pools import (
 )
 from uring.integrations.sqlalchemy.scopes import FlaskApplication
 from uring.integrations.sqlalchemy.tables import FENCE, OUTBOX
+from uring.utils.runtime.threaded import delaying_forks
 
 if TYPE_CHECKING:
     from uring.client.context import Context

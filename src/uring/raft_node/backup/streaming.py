@@ -16,7 +16,7 @@ from uring.raft_node.context import Context
 from uring.raft_node.members import succession
 from uring.raft_node.store.background_hash import BackgroundHash
 from uring.raft_node.store.snapshots import SnapshotReader
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 CHUNK_BYTES = (1 << 20) - 4
 """With its length, a chunk fits into one piece."""
@@ -84,7 +84,7 @@ class Backup:
         while position is not None:
             chunk, position = self._reader.read(position, CHUNK_BYTES)
             data = block(chunk) if chunk else b""
-            yield from map(hashed, batched(data, PIECE_BYTES))
+            yield from map(hashed, slices(data, PIECE_BYTES))
         found = self._reader.summary()
         summary = msgspec.json.encode(Summary(found.count, found.length, found.digest.hex()))
         end = hashed(block(b"") + block(padded(summary, size)))

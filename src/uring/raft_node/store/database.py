@@ -29,7 +29,7 @@ from uring.raft_node.store.leveldb import (
 from uring.raft_node.store.records import APPENDED_END, COVERED, DATA
 from uring.raft_node.store.tombstones import CopiedValue, Gaps
 from uring.raft_node.store.value_log import Files, ValueLog, resolve
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 LARGE_STORE_BYTES = 512 * MIB
 """From this size on, a store's compactions are too expensive to be left to themselves."""
@@ -221,7 +221,7 @@ class Database:
         iterator runs in a helper thread with a timeout, because it can take seconds to skip deleted
         keys.
         """
-        parts = batched(keys, PART_KEYS)
+        parts = slices(keys, PART_KEYS)
         began = perf_counter()
         values = _limited(chain.from_iterable(self._read_part(each, for_update) for each in parts))
         self.reads += len(values)

@@ -16,7 +16,7 @@ from uring.core.recipes.jobs.timer_status import RUNNING, is_late
 from uring.core.recipes.jobs.timers import ClaimInfo, Record, TimerKeys
 from uring.request_handlers.named_sets import read_keys
 from uring.request_handlers.timers.stored_timers import NAMES_PER_READ, StoredTimer, read_timers
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 CALLS_MAX = 200
 """The maximum number of calls to examine for one timer, or for one set."""
@@ -70,7 +70,7 @@ async def _read_calls(
     """Return the calls whose keys are in ``found``, oldest first, except withdrawn ones."""
     keys = calls_keys(set_name)
     calls = []
-    for names in batched(_names(keys, found), NAMES_PER_READ):
+    for names in slices(_names(keys, found), NAMES_PER_READ):
         stored = await read_timers(engine, keys, names, is_stale)
         timer_keys = (TimerKeys(set_name).timer + timer_of(name) for name in names)
         timers = await read_keys(engine, timer_keys, is_stale)

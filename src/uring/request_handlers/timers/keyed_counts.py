@@ -25,7 +25,7 @@ from uring.core.recipes.jobs.keyed_timers import PERIOD_MS, KeyedIndex, Position
 from uring.core.recipes.jobs.timer_limits import PublishedLimits
 from uring.core.recipes.jobs.timers import TimerKeys, WorkerInfo
 from uring.request_handlers.named_sets import count_prefix, count_range, key_range
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 FEW_KEYS = 100
 """Results with more keys than this are decoded in a thread, so as not to block the reactor."""
@@ -225,7 +225,7 @@ class KeyedCounter:
 
     async def _count(self, ranges: Iterable[tuple[str, str]]) -> list[int]:
         counts: list[int] = []
-        for batch in batched(list(ranges), COUNTS_PER_READ):
+        for batch in slices(list(ranges), COUNTS_PER_READ):
             results = await self._read(*(count_range(*each) for each in batch))
             counts += (each.count for each in results)
             self._is_counting |= any(each.more for each in results)

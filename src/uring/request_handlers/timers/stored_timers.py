@@ -15,7 +15,7 @@ from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.jobs.timer_history import Event, History, keep_of
 from uring.core.recipes.jobs.timers import ClaimInfo, TimerKeys
 from uring.request_handlers import kv
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 NAMES_PER_READ = 40
 """The number of timers per read request.  Each needs three key reads, and etcd allows 128."""
@@ -50,7 +50,7 @@ async def read_timers(
     engine: Engine, keys: TimerKeys, names: Sequence[str], is_stale: bool = False
 ) -> list[StoredTimer]:
     found = []
-    for batch in batched(names, NAMES_PER_READ):
+    for batch in slices(names, NAMES_PER_READ):
         wanted = [kind + name for name in batch for kind in (keys.timer, keys.run, keys.history)]
         ranges = (Range(CLIENT + key.encode()) for key in (keys.options, *wanted))
         workers, *results = await read(engine, prefix_range(keys.worker), *ranges, stale=is_stale)

@@ -166,9 +166,8 @@ def text_chunks(stream: IO[bytes], name: str) -> Iterator[str]:
 
     At the first byte that cannot be decoded, yield the text before it and then raise InputError.
     """
-    data = b""
-    while len(data) < len(codecs.BOM_UTF32) and (more := _read(stream, name, _CHUNK_BYTES)):
-        data += more
+    with _reading(name):
+        data = stream.read(len(codecs.BOM_UTF32))  # enough to tell the encoding
     encoding = json.detect_encoding(data)
     decoder = codecs.getincrementaldecoder(encoding)()
     line_ends = io.IncrementalNewlineDecoder(None, translate=True)
@@ -204,7 +203,13 @@ def place_after(text: str, line: int = 1, column: int = 1) -> tuple[int, int]:
 
 def _read(stream: IO[bytes], name: str, size: int) -> bytes:
     """Read up to ``size`` bytes.  For a pipe, return as soon as any data is available."""
-    try:
+    with _reading(name):
         return bytes(getattr(stream, "read1", stream.read)(size))
+
+
+@contextmanager
+def _reading(name: str) -> Iterator[None]:
+    try:
+        yield
     except OSError as error:
         raise UnreadableError(name, error.strerror or str(error)) from None

@@ -15,6 +15,7 @@ from typing import Any
 
 from uring.utils.runtime import sigterm
 from uring.utils.runtime.base import Cancellable, Ended, Future, Holder, Runtime
+from uring.utils.runtime.fork_gate import ForkGate
 from uring.utils.runtime.network import Receiver, Stream
 from uring.utils.runtime.selector_loop import SelectorLoop, SelectorStream
 from uring.utils.runtime.socket_network import SocketNetwork
@@ -28,6 +29,8 @@ The wait is limited because such a coroutine may never finish.
 _FORK_SECONDS = 5.0
 """The longest delay of a fork, in case a callback waits for the thread that forks."""
 _forking = threading.local()
+_gate = ForkGate()
+delaying_forks = _gate.passage
 _loops: dict[int, SelectorLoop] = {}
 """The event loop, keyed by process ID so that a forked child never uses its parent's loop.
 
@@ -58,11 +61,13 @@ def _abandon_inherited() -> None:
 
 
 def _pause_for_fork() -> None:
-    """Let the loop finish its callback.
+    """Wait for the threads that are inside a database, then let the loop finish its callback.
 
     A child would inherit the lock of a half-imported module, and wait for it forever.  It would
-    also keep open the pipe on which ``subprocess`` waits while the loop starts a witness.
+    also keep open the pipe on which ``subprocess`` waits while the loop starts a witness.  The loop
+    is paused last, because a thread may need it before it can leave its database.
     """
+    _gate.close()
     loop = _loops.get(os.getpid())
     _forking.paused = loop if loop is not None and loop.pause(_FORK_SECONDS) else None
 
@@ -78,6 +83,7 @@ if hasattr(os, "register_at_fork"):
         after_in_parent=_resume_after_fork,
         after_in_child=_abandon_inherited,
     )
+    os.register_at_fork(after_in_parent=_gate.open, after_in_child=_gate.reset)
     os.register_at_fork(after_in_child=_resume_after_fork)  # gevent's greenlets survive the fork
 
 

@@ -11,7 +11,7 @@ from uring.core.recipes.jobs.schedules.state import State, encode, unknown_sched
 from uring.core.recipes.jobs.timer_store import TimerStore
 from uring.core.recipes.jobs.timers import ClaimInfo, Pause, Record, TimerKeys
 from uring.core.recipes.stored_json import HasValue
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 NAMES_PER_TXN = 16
 """The number of timers per transaction, low enough that the largest fit in one etcd request."""
@@ -53,7 +53,7 @@ class TimerAction:
 
     async def apply(self, names: Sequence[str]) -> dict[str, bool]:
         """Return whether each timer has changed.  Those without a record are left out."""
-        batches = list(batched(names, NAMES_PER_TXN))
+        batches = list(slices(names, NAMES_PER_TXN))
         results = await self.store.map(self._apply_to_batch, batches)
         return {name: has_changed for each in results for name, has_changed in each.items()}
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
+from uring.utils.batching import slices
+
 OPERATIONS_MAX = 124
 """The maximum number of operations per transaction.  It leaves room for the operation that detects
 duplicate requests on etcd.
@@ -65,6 +67,5 @@ class TimerStore(Protocol):
 async def get_many(store: TimerStore, prefix: str, names: Sequence[str]) -> dict[str, Versioned]:
     """Read the key ``prefix + name`` for each name, and return the existing ones by name."""
     keys = [prefix + name for name in names]
-    batches = [keys[at : at + NAMES_PER_READ] for at in range(0, len(keys), NAMES_PER_READ)]
-    found = await store.map(store.get, batches)
+    found = await store.map(store.get, list(slices(keys, NAMES_PER_READ)))
     return {key.removeprefix(prefix): item for each in found for key, item in each.items()}

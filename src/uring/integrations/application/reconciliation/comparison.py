@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from uring.integrations.application.reconciliation.entries import Entries
 from uring.integrations.application.reconciliation.outboxes import waiting_names
 from uring.integrations.application.reconciliation.rules import Expectation, Kind, Stored, classify
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 ROUNDS = 5
 """How often an entry that keeps changing is compared."""
@@ -63,7 +63,7 @@ def find_suspects(entries: Entries, progress: ProgressLog) -> list[str]:
 def confirm(entries: Entries, progress: ProgressLog, suspects: Collection[str]) -> dict[str, Kind]:
     """Return how the suspects really differ."""
     found: dict[str, Kind] = {}
-    for chunk in batched(sorted(suspects), CHUNK_NAMES):
+    for chunk in slices(sorted(suspects), CHUNK_NAMES):
         names = set(chunk)
         for _ in range(ROUNDS):
             confirmation = Confirmation(entries, progress, names)
@@ -136,7 +136,7 @@ class Confirmation:
         self._force = force
         self._before: dict[str, tuple[int, int]] = {}
         # The cluster comes first.  If a timer has finished by then, the function sees its effect.
-        for batch in batched(sorted(names), BATCH_NAMES):
+        for batch in slices(sorted(names), BATCH_NAMES):
             for name, stored in entries.read(batch).items():
                 self._before[name] = stored.identity, stored.stage
             progress.note("read again", len(self._before))
@@ -146,7 +146,7 @@ class Confirmation:
         """Yield the confirmed differences in batches, each of which was just read again."""
         waiting = waiting_names(self._entries)
         names = [name for name in self._before if name not in waiting]
-        for count, batch in enumerate(batched(names, BATCH_NAMES), 1):
+        for count, batch in enumerate(slices(names, BATCH_NAMES), 1):
             after = self._entries.read(batch)
             now = self._entries.now()
             yield [it for name in batch if (it := self._difference(name, after[name], now))]

@@ -27,7 +27,7 @@ from uring.integrations.application.reconciliation.entries import Entries
 from uring.integrations.application.reconciliation.rules import Expectation, Kind
 from uring.integrations.application.reconciliation.writer import Write, Writer
 from uring.integrations.sql.outbox_table import Row
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 PAUSE_SECONDS = 1.0
 """The delay before the repair returns to entries that an open transaction has locked."""
@@ -69,7 +69,7 @@ class Repair:
         rounds = 0
         while names and rounds < ROUNDS:
             self._round = _Round()
-            for chunk in batched(sorted(names), CHUNK_NAMES):
+            for chunk in slices(sorted(names), CHUNK_NAMES):
                 with self._writer.watching(chunk) as locked:
                     self._repair(set(chunk), locked)
             names = self._round.unsettled | self._outdated()

@@ -21,7 +21,7 @@ from uring.errors import Forbidden, Unavailable
 from uring.integrations.sql.backend import Backend
 from uring.integrations.sql.divergence.rows import CounterRow, CounterRows
 from uring.integrations.sql.outbox_guards import keys_of
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 STEPS = 2
 """The steps for an activity.  After only one, a cluster that has lost it would look as if the
@@ -170,7 +170,7 @@ class Pairs:
 
     def _with_keys(self, rows: Mapping[str, CounterRow]) -> list[Pair]:
         pairs = [Pair(name, row) for name, row in rows.items()]
-        batches = self.for_each(self._read_keys, list(batched(pairs, OPERATIONS_MAX)))
+        batches = self.for_each(self._read_keys, list(slices(pairs, OPERATIONS_MAX)))
         return [pair for batch in batches for pair in batch]
 
     async def _read_keys(self, pairs: Sequence[Pair]) -> list[Pair]:

@@ -20,7 +20,7 @@ from uring.integrations.sql.backend import (
 from uring.integrations.sql.fence_table import READ_AT_ONCE, day_literal
 from uring.integrations.sql.row_locks import atomic_with_row
 from uring.integrations.sql.table_access import Access, table_access
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 
 PAIR = "pair"
 """The ``kind`` of the rows.  Every release's cleanup deletes only the kinds that it knows."""
@@ -63,7 +63,7 @@ class CounterRows:
         with self._connect() as connection:
             select = f"SELECT \"key\", token FROM {connection.fence_table} WHERE kind = '{PAIR}'"
             found = connection.execute(select) if names is None else []
-            for batch in batched(list(names or ()), READ_AT_ONCE):
+            for batch in slices(list(names or ()), READ_AT_ONCE):
                 listed, digests = sql_list("digest", map(_digest, batch))
                 found += connection.execute(f"{select} AND digest IN {listed}", **digests)
         return {

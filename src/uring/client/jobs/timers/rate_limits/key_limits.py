@@ -33,7 +33,7 @@ from uring.client.problems import LINGER_SECONDS
 from uring.client.rate_limits.rate_limit import RateLimit, RateLimited
 from uring.core.recipes.jobs.timer_limits import EXCEPTIONS_MAX, Capacity
 from uring.errors import UringError
-from uring.utils.batching import batched
+from uring.utils.batching import slices
 from uring.utils.runtime.base import Task
 
 if TYPE_CHECKING:
@@ -410,7 +410,7 @@ class KeyLimits(Grants):
     async def _look_up(self, keys: list[str | None], seconds: float) -> None:
         """Cache the limits of ``keys``, waiting at most ``seconds`` for each, since it may hang."""
         idle = [key for key in keys if key not in self._lookup.pending]
-        for batch in batched(idle, LOOKUPS_MAX):
+        for batch in slices(idle, LOOKUPS_MAX):
             for task in [self._runtime.start(self._lookup.load(key)) for key in batch]:
                 await task.wait(seconds)
 

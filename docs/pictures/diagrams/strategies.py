@@ -1,7 +1,4 @@
-"""Draws docs/ring.svg: who owns what before and after a node joins, by strategy.
-
-PYTHONPATH=src:. python docs/ring_picture.py > docs/ring.svg
-"""
+"""The picture of who owns each vnode before and after a node joins, for each strategy."""
 
 from math import cos, pi, sin
 
@@ -79,8 +76,4 @@ def picture() -> str:
             lines.append("</g>")
             lines.append(f'<text x="{x}" y="{y + 136}">{text}</text>')
     lines.append("</svg>")
-    return "\n".join(lines)
-
-
-if __name__ == "__main__":
-    print(picture())
+    return "\n".join(lines) + "\n"

@@ -1,10 +1,9 @@
 """Makes ``fork()`` wait until uring's background threads have left the database.
 
 A child inherits the locks that other threads hold inside SQLite or a pool, but not the threads
-that would release them.
+that would release them.  The fork hooks in ``threaded.py`` close and open the gate.
 """
 
-import os
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,7 +12,7 @@ WAIT_SECONDS = 2.0
 """The longest delay of a fork, in case the database hangs."""
 
 
-class _Gate:
+class ForkGate:
     def __init__(self) -> None:
         self._changed = threading.Condition()
         self._inside: list[int] = []
@@ -49,9 +48,3 @@ class _Gate:
         self._changed = threading.Condition()
         self._inside = []
         self._forks = 0
-
-
-_gate = _Gate()
-delaying_forks = _gate.passage
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=_gate.close, after_in_parent=_gate.open, after_in_child=_gate.reset)
