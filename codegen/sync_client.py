@@ -84,7 +84,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias, overload
+from typing import TYPE_CHECKING, overload
 
 from uring.client.sync.facade import Facade, JobResult
 '''
@@ -95,7 +95,7 @@ if TYPE_CHECKING:
     class AnyTimerRun(TimerRun[Data], CoreTimerRun[Data]):  # type: ignore[misc, override]
         """Lets a blocking job use the TimerRun of either this module or ``uring.client``."""
 
-    TimerJob: TypeAlias = Callable[[AnyTimerRun[Data]], JobResult]
+    TimerJob = Callable[[AnyTimerRun[Data]], JobResult]
 '''
 
 

@@ -10,8 +10,6 @@ partition.  It rejects a worker that was paused, and continues after another one
 docs/guides/locks.md#fencing-tokens has the same statements for PostgreSQL.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sqlite3

@@ -7,8 +7,6 @@ was done with them is put under ``jobs/done/``, in the same transaction that rem
 only while the lock is held.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

@@ -3,7 +3,6 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
 
 from websockets.asyncio.client import connect
 
@@ -11,7 +10,7 @@ from bench.cluster import ClusterFailed
 from bench.routing.application import BODY
 
 CONNECTIONS = 8
-Conversation: TypeAlias = Callable[[int, str, str, float], Awaitable[int]]
+type Conversation = Callable[[int, str, str, float], Awaitable[int]]
 """Talks to a port about a path, with a cookie, until a deadline, and counts the replies."""
 
 

@@ -5,8 +5,6 @@
 A task may be sent twice if a process dies, so it gets the due time, and records it.
 """
 
-from __future__ import annotations
-
 from examples.accounts import ledger
 from examples.accounts.with_celery import client, close_day
 from uring.client.sync import Run

@@ -4,8 +4,6 @@ A deposit reads the balance, calls a bank, and stores the new balance.  No trans
 database spans that call, so two deposits to one account must not run at the same time.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import time

@@ -7,8 +7,6 @@ The queue is in SQLite, so that the example needs no other server.  Set CELERY_B
 CELERY_RESULT_BACKEND for a real one.  ``beat.py`` replaces Celery beat.
 """
 
-from __future__ import annotations
-
 from celery import Celery
 
 from examples.accounts import ledger

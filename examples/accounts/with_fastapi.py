@@ -8,8 +8,6 @@ the request is cancelled, and the lock is therefore not released too early.  All
 nightly schedule, and one of them gets each run.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

@@ -7,8 +7,6 @@
 One client serves all threads.  It is created before gunicorn forks, and each worker connects anew.
 """
 
-from __future__ import annotations
-
 from flask import Flask
 
 from examples.accounts import ledger

@@ -1,7 +1,5 @@
 """Runs one node of the counter service: see bin/mring-node --help."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Sequence

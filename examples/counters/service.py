@@ -1,7 +1,5 @@
 """The counters at HTTP: POST /count/NAME {"client": "c1", "number": 7}, GET /count/NAME."""
 
-from __future__ import annotations
-
 import json
 import zlib
 from typing import Any

@@ -1,7 +1,5 @@
 """Counts on disk: one SQLite database, every change in a synced transaction."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import uuid

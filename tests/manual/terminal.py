@@ -1,7 +1,5 @@
 """A shell into which a test types commands."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """A headless Chromium, where one is installed, driven over its DevTools protocol."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

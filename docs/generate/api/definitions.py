@@ -3,8 +3,6 @@
 Nothing is imported, because the result of introspection varies with Python and the libraries.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 This serves ``uring lock``, ``elect``, ``cron`` and ``work``.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

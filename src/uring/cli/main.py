@@ -1,7 +1,5 @@
 """The entry point of the ``uring`` command, and the table of its subcommands."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from functools import cache

@@ -15,8 +15,6 @@ as ``locks``, ``jobs``, ``named_rings`` or ``routers``, has a package or a modul
 builds on ``calls``, ``leases`` and ``watches``.  Those reach the nodes through ``transport``.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import TYPE_CHECKING
 

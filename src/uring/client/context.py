@@ -3,8 +3,6 @@
 It includes the runtime, the transport and the witness, a helper process that guards leases.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable, Hashable

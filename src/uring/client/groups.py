@@ -1,12 +1,11 @@
 """Groups for service discovery, in which each process publishes a value such as its address."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
+from uring.client.context import Context
 from uring.client.context_managers import InLoop, end_block
 from uring.client.leases.session import Session
 from uring.client.locks.queue import check_name, read_queue
@@ -17,9 +16,6 @@ from uring.client.workers.joining import JoinLoop, join_once
 from uring.core.recipes.argument_checks import check_flag, check_length, check_text, check_ttl
 from uring.core.recipes.locks import GROUPS_PREFIX, SUFFIX_LENGTH
 from uring.core.recipes.values import Value, check_value
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class _GroupSession(Session):

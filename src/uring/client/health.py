@@ -1,20 +1,16 @@
 """The problems that a client has noticed, for readiness and liveness probes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, Self, cast, get_args
+from typing import Self, cast, get_args
 
 from attrs import evolve, field, frozen
 
+from uring.client.context import Context, LoopState
 from uring.client.jobs.lifecycle import Service
 from uring.client.jobs.session import JobSession
 from uring.client.problems import current_reports
 from uring.client.watches.recipe_watch import RecipeWatch
 from uring.core.recipes.problems import ProblemKind
-
-if TYPE_CHECKING:
-    from uring.client.context import Context, LoopState
 
 OUTAGE_SECONDS = 30
 """How long the health check reports a failed call as a problem.

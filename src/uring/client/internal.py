@@ -4,8 +4,6 @@ It is not a public API.  The functions accept the objects of both the blocking a
 clients.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

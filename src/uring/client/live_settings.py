@@ -1,7 +1,5 @@
 """Live settings: a self-updating mapping of the keys under a prefix."""
 
-from __future__ import annotations
-
 from collections.abc import (
     AsyncIterator,
     Awaitable,
@@ -15,8 +13,9 @@ from collections.abc import (
     ValuesView,
 )
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
+from uring.client.context import Context
 from uring.client.errors import InvalidType
 from uring.client.problems import Problem
 from uring.client.results import Item
@@ -25,9 +24,6 @@ from uring.core.recipes.argument_checks import check_length, check_text
 from uring.core.recipes.values import Decoded
 from uring.errors import Unavailable, UringError
 from uring.utils.runtime.base import Condition, Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 REFRESH_SECONDS = 3.0
 """How long a forked child waits for fresh settings before using the values it inherited."""

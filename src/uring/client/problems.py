@@ -1,12 +1,9 @@
 """Reports work that makes no progress: in the log, in ``health()`` and in ``uring doctor``."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable
-from typing import TYPE_CHECKING
 
-from uring.client.context import process_name
+from uring.client.context import Context, LoopState, process_name
 from uring.client.leases.session import Session
 from uring.client.workers.joining import JoinLoop
 from uring.core.recipes.problems import (
@@ -20,9 +17,6 @@ from uring.core.recipes.problems import (
 )
 from uring.errors import Forbidden
 from uring.utils.runtime.base import Cancellable, Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context, LoopState
 
 LOG_SECONDS = 60.0
 """The minimum interval between log messages about the same ongoing problem."""

@@ -1,7 +1,5 @@
 """A dedicated WebSocket for raw commands and subscriptions, opened by ``connect_websocket()``."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 A result is returned only if the access tokens at its revision allow the read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 
 from attrs import define, field

@@ -4,8 +4,6 @@ A "name" is a key as uring stores it: its first byte selects the client or the s
 "key" is the corresponding key in etcd.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import frozen

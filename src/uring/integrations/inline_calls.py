@@ -4,8 +4,6 @@ Workers normally call jobs in other threads, whose database connections cannot s
 test's uncommitted transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial

@@ -7,8 +7,6 @@ This module imports none of the libraries.  Functions that are imported by name 
 because a missing one already stops the program with an ImportError.
 """
 
-from __future__ import annotations
-
 import logging
 import platform
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence

@@ -4,7 +4,7 @@ msgspec enforces the limits when it decodes a request.  It counts characters, so
 only approximate here; the state machine checks the exact size.
 """
 
-from typing import Annotated, Any, Literal, TypeAlias
+from typing import Annotated, Any, Literal
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
@@ -28,19 +28,19 @@ PAGE_BYTES = 1 << 20
 type Key = Annotated[str, Meta(min_length=1, max_length=KEY_BYTES_MAX)]
 type Prefix = Annotated[str, Meta(max_length=KEY_BYTES_MAX)]
 type Value = Annotated[str, Meta(max_length=VALUE_BYTES_MAX)]
-IdempotencyKey: TypeAlias = Annotated[str, Meta(min_length=1, max_length=ONCE_KEY_BYTES_MAX)]
+IdempotencyKey = Annotated[str, Meta(min_length=1, max_length=ONCE_KEY_BYTES_MAX)]
 type Count = Annotated[int, Meta(ge=1, le=PAGE_MAX)]
 type Id = Annotated[int, Meta(ge=1, le=_INT64_MAX)]
 type Revision = Annotated[int, Meta(ge=0, le=_INT64_MAX)]
 type LeaseId = Annotated[int, Meta(ge=0, le=_INT64_MAX)]
-Stamp: TypeAlias = Annotated[int, Meta(ge=1, le=_INT64_MAX)]
+Stamp = Annotated[int, Meta(ge=1, le=_INT64_MAX)]
 type Number = Annotated[int, Meta(ge=-_INT64_MAX - 1, le=_INT64_MAX)]
 type Ttl = Annotated[float, Meta(ge=LEASE_TTL_MS_MIN / 1000, le=LEASE_TTL_MS_MAX / 1000)]
 """A lease's time to live, in seconds."""
 
 type Consistency = Literal["linearizable", "stale"]
 
-Outcome: TypeAlias = tuple[int, Any, UringError | None]
+type Outcome = tuple[int, Any, UringError | None]
 """A request's HTTP status, its reply data, and the error if the request was rejected."""
 
 

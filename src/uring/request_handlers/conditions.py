@@ -4,7 +4,7 @@ REST and the WebSocket API both use these helpers and so build identical command
 sent over one API can therefore be retried over the other.
 """
 
-from typing import Any, TypeAlias
+from typing import Any
 
 from uring.core.engine.interface import Engine
 from uring.core.keyspace.commands import (
@@ -22,7 +22,7 @@ from uring.core.keyspace.limits import ONCE_KEY_BYTES_MAX
 from uring.core.keyspace.records import KeyValue
 from uring.errors import BadRequest, NotSupported, PreconditionFailed
 
-Condition: TypeAlias = tuple[Operator, int]
+Condition = tuple[Operator, int]
 """A precondition on a key's revision, as (operator, number).  A missing key has revision 0."""
 EXISTS: Condition = (">", 0)
 

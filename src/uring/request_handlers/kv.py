@@ -6,7 +6,7 @@ Each class defines a request's fields, the engine command or query it becomes, a
 from base64 import b64decode, urlsafe_b64encode
 from binascii import Error as Base64Error
 from collections.abc import Iterator
-from typing import Annotated, Any, Literal, TypeAlias
+from typing import Annotated, Any, Literal
 
 from msgspec import UNSET, Meta, UnsetType
 
@@ -286,7 +286,7 @@ class Comparison(Arguments, frozen=True):
         return Compare(_name(self.key), target, self.op, operand)
 
 
-Fence: TypeAlias = Annotated[list[Comparison], Meta(max_length=32)]
+Fence = Annotated[list[Comparison], Meta(max_length=32)]
 """The comparisons that a caller adds to a recipe's transaction, which needs room for its own."""
 
 
@@ -300,7 +300,7 @@ class OperationArguments(Arguments, frozen=True):
     lease: LeaseId | UnsetType = UNSET
 
 
-Operation: TypeAlias = Annotated[
+Operation = Annotated[
     dict[Literal["Put", "Get", "Delete"], OperationArguments], Meta(min_length=1, max_length=1)
 ]
 type Operations = Annotated[list[Operation], Meta(max_length=TXN_OPERATIONS_MAX)]

@@ -3,8 +3,6 @@
 This module uses only what release 0.1.0 has, so that the same requests can be given to it.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from uring.core.keyspace.commands import (

@@ -4,8 +4,6 @@ The programs are in conda-forge's packages kubernetes-server and kubernetes-clie
 has its usual cache.  Another one has none, so that each of its requests reaches the store.
 """
 
-from __future__ import annotations
-
 import json
 import ssl
 import time

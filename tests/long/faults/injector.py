@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 from random import Random
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import define, frozen
 from twisted.internet.defer import FirstError, ensureDeferred, gatherResults
@@ -92,7 +92,7 @@ class Injector:
         await self.cluster.until(f"the start of node {slot.node_id}", answers)
 
 
-Inject: TypeAlias = Callable[[Injector], Awaitable[None]]
+type Inject = Callable[[Injector], Awaitable[None]]
 
 
 @frozen

@@ -1,7 +1,5 @@
 """The common parts of simulated clients that are written as coroutines."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

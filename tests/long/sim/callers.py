@@ -4,8 +4,6 @@ Each one has its own subject, and ``effects.py`` checks its calls.  Those for lo
 checked by ``locks.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import suppress
 from itertools import count

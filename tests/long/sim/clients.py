@@ -1,7 +1,5 @@
 """Clients that write, read, retry, hang up and come back; all they were told is kept."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NoReturn

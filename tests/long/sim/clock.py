@@ -1,7 +1,5 @@
 """The clock of one simulated process: it runs at its own rate from its own beginning."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """A disk thread whose jobs take simulated time, stall, and end where the process ends."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

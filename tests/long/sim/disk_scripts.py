@@ -1,7 +1,5 @@
 """Scripts in which a member loses its disk: see :mod:`tests.long.sim.scripts`."""
 
-from __future__ import annotations
-
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any

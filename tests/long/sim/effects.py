@@ -1,7 +1,5 @@
 """A call takes effect at most once, and not after it has succeeded, however late a copy arrives."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any

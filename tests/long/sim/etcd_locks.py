@@ -3,8 +3,6 @@
 It cancels a call that takes long, and repeats it with the same lease at another node.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any

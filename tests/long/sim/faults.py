@@ -4,8 +4,6 @@ So a kind can be switched off, or come less often, while the others stay as they
 failing seed is made smaller.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The end of a world: no more faults, and in bounded time everything must be well."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Any
 

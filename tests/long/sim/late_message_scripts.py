@@ -1,7 +1,5 @@
 """Scripts of messages that come late, and of what a log holds that has been overtaken."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from random import Random
 from typing import TYPE_CHECKING, Any

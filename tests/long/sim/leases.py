@@ -1,7 +1,5 @@
 """Clients that hold leases: granted, hung a key on, renewed for a while, and left to end."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import repeat
 from types import SimpleNamespace

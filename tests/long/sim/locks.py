@@ -6,8 +6,6 @@ of their tokens, unless both share it, even by who tries although the lock is lo
 ended does not return, and Unlock does not overtake the writes of its connection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """A mesh that loses, delays, repeats and reorders; links that break and come back."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import TYPE_CHECKING, Any

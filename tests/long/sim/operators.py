@@ -1,7 +1,5 @@
 """Operators: they add, remove and replace members and hand leadership over, whatever goes wrong."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from random import Random

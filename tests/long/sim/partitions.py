@@ -5,8 +5,6 @@ written under the fence of a partition is in the order of the tokens.  In the en
 everything.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any

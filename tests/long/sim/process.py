@@ -1,7 +1,5 @@
 """Simulated machines, and the processes that run on them one after the other."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any

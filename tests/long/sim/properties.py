@@ -1,7 +1,5 @@
 """The properties that must hold after every step of any seed (Raft paper, figure 3)."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NoReturn

@@ -1,7 +1,5 @@
 """Real clients of a simulated cluster: their requests and watches, without sockets."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Replicas apply the same entries, each batch once, and have equal states at equal indexes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache
 from itertools import groupby

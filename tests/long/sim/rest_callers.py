@@ -3,8 +3,6 @@
 It uses the requests that read before they write, and follows their pages as the manual says.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from itertools import count

@@ -1,7 +1,5 @@
 """Clients of the ring: workers join, hand vnodes off and vanish, and operators change the nodes."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from functools import partial

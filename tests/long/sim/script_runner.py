@@ -7,8 +7,6 @@ operators ask for, and reading and writing as a client: whatever goes wrong then
 doing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterable, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any

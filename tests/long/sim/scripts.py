@@ -1,7 +1,5 @@
 """Scripts of elections and changes of the members: scenarios of the papers, step by step."""
 
-from __future__ import annotations
-
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any

@@ -4,8 +4,6 @@ A request can stay in its socket, because the node is paused or the network hold
 repeats it at another node and goes on, and the first node reads a late copy.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

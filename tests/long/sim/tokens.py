@@ -1,7 +1,5 @@
 """An operator who makes and removes tokens, and clients who use them, through any node."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any
 

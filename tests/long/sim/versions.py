@@ -4,8 +4,6 @@ In some, the nodes are upgraded one by one to an imagined next release, and now 
 back.  Others begin with the stored data of a version below the floor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Watchers that are cut off, stall, and come back elsewhere: no change is missed or doubled."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from functools import partial

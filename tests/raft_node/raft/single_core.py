@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from random import Random
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from tests.support.memory_storage import MemoryStorage
 from uring.raft_node.raft.membership import decode_conf_change
@@ -12,8 +12,6 @@ from uring.raft_node.raft.read_queue import ReadState
 from uring.raft_node.raft.ready import Ready
 from uring.raft_node.raft.settings import RaftSettings
 from uring.raft_node.raft.types import ConfState, Entry, EntryKind, HardState, Role
-
-M = TypeVar("M")
 
 
 class CoreStorage(MemoryStorage):
@@ -99,7 +97,7 @@ class SingleCore:
                 self.step(response)
         return [response for response in responses if response.to != self.raw.id]
 
-    def taken(self, kind: type[M]) -> list[M]:
+    def taken[M](self, kind: type[M]) -> list[M]:
         """Do everything and return the messages of one kind."""
         return [message for message in self.take() if isinstance(message, kind)]
 

@@ -1,7 +1,5 @@
 """The command ``uring doctor``."""
 
-from __future__ import annotations
-
 import time
 from typing import TYPE_CHECKING
 

@@ -3,15 +3,15 @@
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from uring.client import ProtocolError
 from uring.errors import OutcomeUnknown, UringError
 from uring.utils.runtime.base import Runtime
 from uring.utils.runtime.network import Network, Stream
 
-Kind: TypeAlias = Literal["read", "write"]
-Request: TypeAlias = tuple[Kind, Any]
+type Kind = Literal["read", "write"]
+type Request = tuple[Kind, Any]
 """A request's kind and its encoded form."""
 type Sample = tuple[Kind | UringError, float, int]
 """A group of responses with the same outcome and latency: (kind or error, seconds, count)."""

@@ -1,7 +1,5 @@
 """Says what ``uring ring recover --force`` gives up, and asks first."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple

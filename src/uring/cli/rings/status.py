@@ -1,7 +1,5 @@
 """Reads where a ring's vnodes are, in one form for "mring" and for named rings."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

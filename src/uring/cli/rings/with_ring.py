@@ -2,7 +2,7 @@
 
 import functools
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 import click
 
@@ -13,7 +13,7 @@ from uring.cli.with_client import with_client
 from uring.client.sync import Client
 from uring.core.recipes.rings.fields import RESERVED_NAME, name_problem
 
-Action: TypeAlias = Callable[..., None]
+type Action = Callable[..., None]
 
 
 def _parse_name(text: str) -> str:

@@ -1,12 +1,10 @@
 """Watches the items in one partition, and keeps a runner going for each item."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING
 
 from uring.client.assignments.error_store import ErrorStore
 from uring.client.assignments.runner import Runner, Work
+from uring.client.context import Context
 from uring.client.errors import RETRY_SECONDS
 from uring.client.partitions.partition import Partition
 from uring.client.results import Item
@@ -15,9 +13,6 @@ from uring.core.recipes.assignments import AssignmentKeys, group
 from uring.core.recipes.partitions import partition_number
 from uring.errors import UringError
 from uring.utils.runtime.base import Cancellable, Condition
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 LOAD_SECONDS = 15.0
 """How long a partition's items may take to load before that is reported as a problem.  The watch

@@ -1,20 +1,15 @@
 """Reads the cluster's time, for processes whose own clock may be wrong."""
 
-from __future__ import annotations
-
 import sys
 import time
 from statistics import median_high
-from typing import TYPE_CHECKING
 
 from uring.client.configuration import TESTING_VARIABLE
+from uring.client.context import Context
 from uring.client.errors import is_transient
 from uring.client.transport.rest_operations import Operation
 from uring.errors import NotFound, UringError
 from uring.utils.inputs.environment import getenv
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 TRUST_VARIABLE = "URING_TRUST_CLOCK"
 

@@ -1,15 +1,10 @@
 """Runs a worker for partitions, items or an election in the background, beside the jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.client.jobs.lifecycle import Service
 from uring.client.workers.joining import JoinLoop
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class BackgroundWorker(Service):

@@ -1,17 +1,12 @@
 """The clock that a worker uses to decide when jobs are due."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from uring.client.calls.cluster_time import TRUST_VARIABLE, read_origin, trusts_own_clock
+from uring.client.context import Context
 from uring.client.jobs.time_travel import job_time
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 AHEAD_SECONDS_MAX = 60
 CHECK_SECONDS = 3600

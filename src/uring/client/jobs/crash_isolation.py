@@ -1,15 +1,10 @@
 """Isolates jobs that keep crashing their process, so that they do not take other jobs down too."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.core.recipes.jobs.retry_and_crash_rules import SUSPECT_CRASHES
 from uring.utils.runtime.base import Cancellable, Condition, Runtime
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 type Mark = Callable[[bool], Awaitable[object]]
 """A callback that stores in the cluster whether a job is the only one running in its client."""

@@ -1,19 +1,15 @@
 """The user's job function, and the state that all its attempts in one worker share."""
 
-from __future__ import annotations
-
 import inspect
 import math
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from uring.client.context import Context
 from uring.client.jobs.crash_isolation import CrashIsolation
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.client.jobs.stalls import Stalls
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 STUCK_MAX = 8
 """How many stuck calls (which ignore cancellation) a job may have before they block new runs."""

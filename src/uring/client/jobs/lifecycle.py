@@ -1,11 +1,10 @@
 """Starts and stops the worker that runs a schedule or a set of timers in this process."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Hashable, Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from uring.client.calls.keys import KeyCalls
+from uring.client.context import Context
 from uring.client.jobs import time_travel
 from uring.client.jobs.drain import Drain
 from uring.client.jobs.job import STUCK_MAX, Job
@@ -13,9 +12,6 @@ from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.client.workers.error_text import describe_error
 from uring.utils.runtime.base import Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 LOOK_SECONDS = 30.0
 """The maximum time that a worker sleeps before it checks whether the clock was adjusted."""

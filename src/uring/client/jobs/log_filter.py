@@ -1,7 +1,5 @@
 """Adds details of the current job to ``logging`` records."""
 
-from __future__ import annotations
-
 import logging
 from contextvars import ContextVar
 from typing import Any

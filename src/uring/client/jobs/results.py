@@ -1,14 +1,14 @@
 """The result of a job's attempt, and helpers that classify the exceptions that jobs raise."""
 
 from collections.abc import Iterator
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from uring.client.jobs.retry_options import GiveUp, Snooze
 from uring.client.rate_limits.rate_limit import RateLimited
 from uring.core.recipes.jobs.retry_and_crash_rules import Outcome, outcome_of
 from uring.errors import DiskFull, OutcomeUnknown
 
-Postponement: TypeAlias = Snooze | RateLimited | DiskFull
+Postponement = Snooze | RateLimited | DiskFull
 
 
 class Result(NamedTuple):

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, NoReturn, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, NoReturn, Protocol
 
 from attrs import define, field
 
@@ -30,7 +30,7 @@ RUN = "{run} (ID {uring_run_id}, attempt {uring_attempt})"
 """The format string that names a run in log messages.  The run's ``_log_fields`` fill it in."""
 
 
-Phase: TypeAlias = Literal["preparing", "running", "committing"]
+type Phase = Literal["preparing", "running", "committing"]
 """The phase of an attempt.  A database integration is "preparing" before it calls the user's
 function, and "committing" afterwards.  A fault in those two phases, such as a database outage, does
 not count as a failure of the job."""

@@ -1,19 +1,14 @@
 """The session of a worker for schedules or timers."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.clock import JobClock
 from uring.client.leases.session import Session
 from uring.client.problems import LapsingProblem, Problem
 from uring.client.workers.joining import JoinLoop
 from uring.errors import UringError
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class JobSession(Session):

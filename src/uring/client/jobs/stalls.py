@@ -1,17 +1,12 @@
 """Detects and reports runs that make no progress: they neither finish nor fail."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.client.jobs.run import RUN, Run
 from uring.client.problems import LapsingProblem
 from uring.core.recipes.problems import ProblemKind
 from uring.utils.runtime.base import Cancellable
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 FIRST_PAUSE_SECONDS = 0.25
 PAUSE_SECONDS_MAX = 5.0

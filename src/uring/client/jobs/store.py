@@ -1,7 +1,5 @@
 """The client's implementation of the store through which jobs are selected and changed."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any

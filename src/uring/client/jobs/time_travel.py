@@ -1,18 +1,14 @@
 """Lets a test move the clock of the schedules and timers that use the test's node."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 from weakref import WeakKeyDictionary, WeakSet
 
 from uring.client.calls.keys import KeyCalls
+from uring.client.context import Context
 from uring.client.context_managers import InLoop
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class TestNode(NamedTuple):

@@ -1,7 +1,5 @@
 """Renews leases for as long as this process needs them, with help from the witness process."""
 
-from __future__ import annotations
-
 from bisect import insort
 from collections.abc import Callable, Iterator, MutableSequence
 from contextlib import contextmanager, suppress

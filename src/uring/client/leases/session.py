@@ -1,11 +1,10 @@
 """Maintains a key that shows this process is alive, and recreates the key if its lease is lost."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
+from uring.client.context import Context
 from uring.client.errors import RETRY_SECONDS
 from uring.client.leases.renewal import RELEASE_SECONDS, RENEWALS, HeldLease
 from uring.client.results import Item
@@ -15,9 +14,6 @@ from uring.core.recipes.transactions import put_op
 from uring.core.recipes.values import Value
 from uring.errors import Conflict, UringError
 from uring.utils.runtime.base import Condition, Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class KeyChanges(Protocol):

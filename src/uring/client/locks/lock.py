@@ -1,15 +1,14 @@
 """Fair locks in the style of Chubby, which are held under a lease and have fencing tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from attrs import define, field, setters
 
+from uring.client.context import Context
 from uring.client.context_managers import InLoop, end_block
 from uring.client.leases.fencing import FencedKey, LockLost
 from uring.client.leases.renewal import RELEASE_SECONDS, HeldLease
@@ -23,9 +22,6 @@ from uring.core.recipes.locks import count_holders, lock_key
 from uring.core.recipes.values import Value, check_value
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.utils.runtime.base import Condition, Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 ANSWER_SECONDS = 2.0
 """How long to wait for a node's response after the wait for a lock has timed out.  If there is no

@@ -8,14 +8,13 @@ comes.  If that command is unavailable, the client lists the queue itself, and w
 ahead of its own.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from uring.client.calls.keys import KeyCalls, read_pages
+from uring.client.context import Context
 from uring.client.errors import InvalidValue, parsing
 from uring.client.leases.renewal import HeldLease
 from uring.client.results import Item
@@ -36,9 +35,6 @@ from uring.core.recipes.transactions import compare, delete_op, get_op, put_op
 from uring.core.recipes.values import Value, key_bytes, to_json
 from uring.errors import Conflict, NotFound, NotSupported, Unavailable, UringError
 from uring.utils.runtime.base import Condition
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 def check_name(name: str) -> str:

@@ -1,18 +1,12 @@
 """Tells a worker that it is idle because a newer worker has the same name."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import msgspec
 
+from uring.client.context import Context
 from uring.client.problems import Problem
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.partitions import PartitionKeys
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 IDLE_SECONDS = 2.0
 """How long a worker is idle before it looks for the reason.  A new one gets partitions sooner."""

@@ -1,21 +1,16 @@
 """Looks up which worker owns the partition that a key belongs to."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
-from typing import TYPE_CHECKING
 
 import msgspec
 from attrs import define, field
 
+from uring.client.context import Context
 from uring.client.results import Item, Owner
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.partitions import PartitionKeys, partition_number
 from uring.errors import NotFound, Unavailable
 from uring.utils.runtime.base import Condition, Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 @define(eq=False)

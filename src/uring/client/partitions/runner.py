@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 from uring.client.partitions.partition import Partition
 from uring.client.workers.error_text import describe_error
@@ -11,7 +11,7 @@ from uring.client.workers.tracing import Attributes, WorkScopes
 
 FAILURES_MAX = 5
 """The number of consecutive failures after which the partition is offered to another worker."""
-Work: TypeAlias = Callable[[Partition, WorkScopes], Awaitable[Any]]
+type Work = Callable[[Partition, WorkScopes], Awaitable[Any]]
 
 
 class Runner(RestartLoop):

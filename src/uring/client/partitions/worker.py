@@ -1,16 +1,15 @@
 """A worker's membership in a partition set, which lasts as long as one lease."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 from attrs import define, field
 
+from uring.client.context import Context
 from uring.client.leases.abandoned import LeaseCalls
 from uring.client.leases.renewal import RENEWALS, HeldLease
 from uring.client.partitions.load_meter import LoadMeter
@@ -28,9 +27,6 @@ from uring.core.recipes.partitions import PartitionKeys
 from uring.core.recipes.transactions import compare, delete_op, put_op
 from uring.errors import NotFound, UringError
 from uring.utils.runtime.base import Cancellable, Condition, Runtime
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 RETRY_SECONDS = 0.2
 RELEASES_MAX = 100

@@ -1,15 +1,9 @@
 """The problems that a partition or assignment worker reports when it cannot make progress."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
+from uring.client.context import Context
 from uring.client.problems import LapsingProblem, Problem, ProblemGroup
 from uring.client.workers.joining import GRACE_SECONDS
 from uring.core.recipes.assignments import PARTITIONS_PREFIX
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class WorkerProblems:

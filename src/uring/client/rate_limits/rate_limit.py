@@ -1,13 +1,11 @@
 """A rate limit for outgoing calls."""
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from contextvars import ContextVar
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.client.rate_limits.storage import ClientStorage
 from uring.core.rate_limits.arguments import (
     call_interval,
@@ -24,9 +22,6 @@ from uring.core.recipes.argument_checks import (
 )
 from uring.core.recipes.rate_limits import POSTPONE_SECONDS, LimitedCall, State
 from uring.errors import UringError
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 granted_limits: ContextVar[set[str]] = ContextVar("uring_granted_limits")
 """In a job, the names of the limits that have granted a call to the current attempt."""

@@ -1,19 +1,14 @@
 """The requests with which a client reads and writes rate limits, and the clock that it uses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from uring.client.calls.cluster_time import read_origin, trusts_own_clock
 from uring.client.calls.keys import KeyCalls, raw_txn, tries_of
+from uring.client.context import Context
 from uring.client.errors import parsing
 from uring.client.transport.commands import Command
 from uring.core.rate_limits.storage import SHARING_SECONDS, Now, Storage, StoredKey
 from uring.core.recipes.transactions import Transaction
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 CLOCK_ERROR_SECONDS_MAX = 1.0
 """A process whose clock is off by more than this uses the cluster's time instead."""

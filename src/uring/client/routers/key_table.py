@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextvars
 import math
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from uring.client.routers.endings import POLL_SECONDS
 from uring.client.routers.live_key import LiveKey
@@ -24,7 +24,7 @@ PREVIOUS_OWNERSHIP_SECONDS = 1.0
 STOPPING_SECONDS = 0.5
 """How long a request waits for a key that a stop has closed, before its entry tries again."""
 
-Operation: TypeAlias = Callable[[LiveKey], Awaitable[Refusal | None]]
+type Operation = Callable[[LiveKey], Awaitable[Refusal | None]]
 """Obtains the key, calls :meth:`LiveKey.serve` and releases the key, or returns why it cannot."""
 
 

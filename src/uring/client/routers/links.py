@@ -17,7 +17,7 @@ import asyncio
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, NotRequired, TypeAlias, TypedDict, cast
+from typing import Any, NotRequired, TypedDict, cast
 
 import msgspec
 
@@ -99,7 +99,7 @@ class Ping(_Frame):
     """Checks that a worker responds.  It sends the frame back, if no exchange is running."""
 
 
-Frame: TypeAlias = Request | Refusal | Event | Wanted | Ended | Goodbye | Ping
+Frame = Request | Refusal | Event | Wanted | Ended | Goodbye | Ping
 
 
 class FrameTooLarge(ValueError):

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Callable
-from typing import Any, Literal, Protocol, TypeAlias
+from typing import Any, Literal, Protocol
 
 from uring.client.problems import LOG_SECONDS
 from uring.client.routers import endings
@@ -16,7 +16,7 @@ from uring.client.routers.uses import Use
 from uring.utils.inputs.escaping import one_line
 from uring.utils.runtime.base import Condition, Task
 
-Reason: TypeAlias = Literal["stop", "move", "room"]
+type Reason = Literal["stop", "move", "room"]
 """Why a key is closed.  "room" means that the worker needs its place or its file descriptors."""
 
 

@@ -1,10 +1,10 @@
 """Why a worker has not passed a request to the application."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import msgspec
 
-Code: TypeAlias = Literal["moved", "free", "full", "busy", "unavailable", "failed"]
+type Code = Literal["moved", "free", "full", "busy", "unavailable", "failed"]
 """
 moved
     Another worker owns the key.

@@ -2,11 +2,9 @@
 
 import math
 from abc import ABC, abstractmethod
-from typing import Literal, TypeAlias
+from typing import Literal
 
-UseKind: TypeAlias = Literal[
-    "read", "request", "upload", "download", "events", "socket", "background", "task"
-]
+UseKind = Literal["read", "request", "upload", "download", "events", "socket", "background", "task"]
 """
 read
     A GET or HEAD request, or a socket's handshake, that has not been answered.

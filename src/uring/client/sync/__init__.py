@@ -11,8 +11,6 @@ Start with ``generated.py``, in which each method wraps its asynchronous counter
 the result.
 """
 
-from __future__ import annotations
-
 from copy import copy
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any

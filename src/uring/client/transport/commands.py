@@ -1,17 +1,12 @@
 """WebSocket commands, and their translation into equivalent REST requests."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from uring.client.errors import field
 from uring.client.transport.json_text import Encode, encode
-from uring.client.transport.requests import Answer, Request, unanswered
+from uring.client.transport.requests import Answer, Feed, Request, unanswered
 from uring.core.recipes.values import from_json
 from uring.errors import NotFound, NotSupported, UringError
-
-if TYPE_CHECKING:
-    from uring.client.transport.requests import Feed
 
 JSON = {"Content-Type": "application/json"}
 _READS = frozenset({"Get", "Look", "List", "Lease", "Stamp", "Holders"})

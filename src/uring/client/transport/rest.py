@@ -1,7 +1,5 @@
 """Sends HTTP requests to one node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING

@@ -1,20 +1,16 @@
 """A local copy of the keys under a prefix, kept up to date by a watch."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from uring.client.calls.keys import read_pages
+from uring.client.context import Context
 from uring.client.errors import RETRY_SECONDS
 from uring.client.results import Item
 from uring.client.watches.recipe_watch import Raises, RecipeWatch
 from uring.client.watches.watch import Change
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class FollowedKeys:

@@ -1,17 +1,13 @@
 """The watch behind a recipe, which outlasts refusals and reports when it is interrupted."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
+from uring.client.context import Context
 from uring.client.problems import Problem
 from uring.client.watches.watch import Watch
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 GRACE_SECONDS = 2.0
 """How long a watch may be disconnected before ``health()`` says so.  This covers a failover."""

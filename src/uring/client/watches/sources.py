@@ -1,17 +1,13 @@
 """Opens a watch over the shared WebSocket, or else with server-sent events."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
+from uring.client.context import Context
 from uring.client.transport.commands import query
 from uring.client.transport.requests import Feed
 from uring.errors import Unavailable, UringError
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 STREAM_PROGRESS_SECONDS = 2
 """How often the node reports progress to a watch that uses server-sent events.

@@ -1,13 +1,12 @@
 """A watch that resumes on another node when its connection is lost, without missing a change."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Self, TypeAlias
+from typing import Any, Self
 
 from attrs import define, field, frozen
 
+from uring.client.context import Context
 from uring.client.errors import InvalidValue, TlsNotSpoken, error_from
 from uring.client.results import Item, parse_item
 from uring.client.transport.requests import Feed
@@ -18,9 +17,6 @@ from uring.core.recipes.values import Value, from_json, key_from_json
 from uring.errors import Forbidden, InternalError, Unauthorized, Unavailable, UringError
 from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import Condition, Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 CHANNELS = ("kv", "mring", "uring")
 PROGRESS_SECONDS = 5
@@ -107,7 +103,7 @@ class Snapshot:
         return tuple(parse_item(each) for each in self.items if "key" in each)
 
 
-News: TypeAlias = Change | Snapshot
+News = Change | Snapshot
 
 
 @define(eq=False)

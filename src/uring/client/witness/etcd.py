@@ -5,8 +5,6 @@ client.  It opens one connection per call, supports only small messages, and doe
 headers.  A call counts as successful if a response message arrives.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 

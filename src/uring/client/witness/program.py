@@ -9,8 +9,6 @@ deadlines with it in memory.  The worker normally renews the lease itself.  The 
 only if the worker is late, for example because its event loop is blocked.
 """
 
-from __future__ import annotations
-
 import json
 import mmap
 import os

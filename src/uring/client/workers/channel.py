@@ -15,7 +15,7 @@ A router's connection uses a channel only for the handshake.
 import struct
 from collections import deque
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import msgspec
 
@@ -100,9 +100,7 @@ class Piece(NamedTuple):
     data: bytes
 
 
-Message: TypeAlias = (
-    Challenge | Hello | Welcome | Offer | Accepted | Loaded | End | Received | Refusal
-)
+Message = Challenge | Hello | Welcome | Offer | Accepted | Loaded | End | Received | Refusal
 _DECODER: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple
 
 from uring.client.problems import LOG_SECONDS
 from uring.client.workers.channel import Channel, Hello, Refusal
@@ -34,7 +34,7 @@ class ConnectionHandler(NamedTuple):
     serve: Callable[[Channel], Awaitable[None]]
 
 
-Service: TypeAlias = Callable[[Hello], Awaitable[ConnectionHandler]]
+type Service = Callable[[Hello], Awaitable[ConnectionHandler]]
 """Raises StepFailed or SessionEnded if the connection is not meant for this worker."""
 
 

@@ -24,7 +24,7 @@ import secrets
 from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache
-from typing import Literal, TypeAlias, get_args
+from typing import Literal, get_args
 
 import msgspec
 from attrs import define, field
@@ -39,7 +39,7 @@ from uring.core.keyspace.records import KeyValue
 from uring.core.keyspace.state import Readable
 from uring.errors import BadRequest, Conflict, NotFound
 
-Role: TypeAlias = Literal["read", "write", "admin"]
+Role = Literal["read", "write", "admin"]
 ROLES = get_args(Role)
 TOKENS_MAX = 1024
 """The maximum number of tokens.  It is limited because every node keeps them all in memory."""

@@ -1,14 +1,14 @@
 """Types and helpers for the callbacks that receive the results of engine requests."""
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 from twisted.logger import Logger
 
 from uring.core.keyspace.commands import Command, OpResult, Refused
 from uring.errors import UringError
 
-Done: TypeAlias = Callable[[Sequence[Any]], None]
+type Done = Callable[[Sequence[Any]], None]
 """A callback that is called exactly once, with one result for each command or query, in order.  A
 result may be a :class:`~uring.errors.UringError`."""
 

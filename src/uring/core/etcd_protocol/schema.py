@@ -1,7 +1,5 @@
 """Builds the protobuf package's classes from annotated ones, so that no code is generated."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any, NoReturn, get_args, get_origin, get_type_hints

@@ -1,7 +1,6 @@
 """Key change events, which are delivered to watches and stored in the history."""
 
 from collections.abc import Iterator, Sequence
-from typing import TypeAlias
 
 import msgspec
 from attrs import frozen
@@ -53,7 +52,7 @@ class FailedTxn(Struct, frozen=True):
         return self.txn.compares[0].key
 
 
-Event: TypeAlias = Change | FailedTxn
+type Event = Change | FailedTxn
 
 _ENCODER = msgspec.msgpack.Encoder()
 _DECODER = msgspec.msgpack.Decoder(list[Change])

@@ -5,7 +5,7 @@ records.py).  A range covers the keys from ``key`` (inclusive) to ``end`` (exclu
 is empty, the range covers only ``key``.
 """
 
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from msgspec import Struct
 
@@ -22,8 +22,8 @@ IMPORT = "import"
 """The label of transactions in which ``uring copy`` imports system keys.  Unlike other writes to
 system keys, they are rejected if the disk is full."""
 
-Target: TypeAlias = Literal["value", "version", "create", "mod", "lease"]
-Operator: TypeAlias = Literal["=", "!=", "<", ">"]
+Target = Literal["value", "version", "create", "mod", "lease"]
+Operator = Literal["=", "!=", "<", ">"]
 
 
 class _Entry(Struct, frozen=True, array_like=True, forbid_unknown_fields=True, gc=False):
@@ -112,7 +112,7 @@ class Txn(_Entry, frozen=True, tag="T"):
     label: str = ""
 
 
-Op: TypeAlias = Put | DeleteRange | Range | Txn
+Op = Put | DeleteRange | Range | Txn
 
 
 class Grant(_Entry, frozen=True, tag="G"):
@@ -179,9 +179,6 @@ class Compact(_Entry, frozen=True, tag="C"):
     revision: int
 
 
-RAISE_COUNTERS_VERSION = 2
-
-
 class RaiseCounters(_Entry, frozen=True, tag="N"):
     """Advance the revision to ``revision``, and the last assigned lease ID to ``lease``.
 
@@ -232,10 +229,10 @@ class Step(Stamped, frozen=True, tag="A"):
     """
 
 
-LeaseEnd: TypeAlias = Revoke | RevokeWithin | Expire | ExpireInTerm
-LeaseCommand: TypeAlias = Grant | GrantUnused | KeepAlive | LeaseEnd
-Repeatable: TypeAlias = Once | Stamped | Step
-Command: TypeAlias = Put | DeleteRange | Txn | LeaseCommand | Compact | RaiseCounters | Repeatable
+LeaseEnd = Revoke | RevokeWithin | Expire | ExpireInTerm
+LeaseCommand = Grant | GrantUnused | KeepAlive | LeaseEnd
+Repeatable = Once | Stamped | Step
+Command = Put | DeleteRange | Txn | LeaseCommand | Compact | RaiseCounters | Repeatable
 
 
 def unwrapped(command: Command) -> Command:
@@ -289,7 +286,7 @@ class TxnResult(Struct, frozen=True, array_like=True, tag="T"):
     results: tuple[OpResult, ...]
 
 
-OpResult: TypeAlias = PutResult | DeleteResult | RangeResult | TxnResult
+OpResult = PutResult | DeleteResult | RangeResult | TxnResult
 
 
 class Lease(Struct, frozen=True, gc=False):
@@ -319,7 +316,7 @@ class Refused(Struct, frozen=True):
     reason: str
 
 
-Result: TypeAlias = OpResult | Lease | CompactResult | Refused
+Result = OpResult | Lease | CompactResult | Refused
 
 
 class GetLease(Struct, frozen=True, gc=False):
@@ -357,4 +354,4 @@ class LeaseHolders(Struct, frozen=True):
 
 type Query = Range | Txn | GetLease | GetLeases
 """A read-only request.  A transaction counts as a query if it contains no writes."""
-Answer: TypeAlias = Any
+type Answer = Any

@@ -5,7 +5,6 @@ ring's record and notifies all workers, so separate commits would cost the squar
 """
 
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
 
 from twisted.internet.defer import Deferred
 
@@ -13,8 +12,8 @@ from uring.core.engine.request_lock import RequestLock
 from uring.core.named_rings.draft import Draft
 from uring.errors import BadRequest
 
-Work: TypeAlias = Callable[[Draft], None]
-Commit: TypeAlias = Callable[[Work], Awaitable[None]]
+type Work = Callable[[Draft], None]
+type Commit = Callable[[Work], Awaitable[None]]
 type _Riders = list[tuple[Work, Deferred[bool]]]
 RIDERS_MAX = 50
 """The most changes that join another one's commit.  Each adds a comparison and a write to the

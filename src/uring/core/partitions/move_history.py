@@ -1,7 +1,7 @@
 """A log of recent partition moves and their reasons, kept in ``keeper/moves`` for display."""
 
 from collections import Counter, defaultdict
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import msgspec
 from attrs import define, field
@@ -19,7 +19,7 @@ RANGES_KEPT = 20
 WORKERS_KEPT = 5
 """The maximum number of worker names in one entry."""
 
-Reason: TypeAlias = Literal[
+type Reason = Literal[
     "start",
     "join",
     "leave",

@@ -16,8 +16,6 @@ Clashes are often unavoidable, as when one of two zones has most of the nodes.  
 when it reaches a lower bound of their cost, or when it no longer makes progress.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain, islice

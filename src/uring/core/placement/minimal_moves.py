@@ -12,8 +12,6 @@ With a single replica, clashes are impossible.  Each node then gives away its la
 nodes own a few long ranges.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
 from itertools import chain, islice, takewhile

@@ -11,7 +11,6 @@ from array import array
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
-from typing import TypeAlias
 
 from attrs import frozen
 
@@ -19,7 +18,7 @@ NOBODY = 0xFFFF
 """The placeholder slot for a vnode that has no owner."""
 
 type Owners = "array[int]"
-Moves: TypeAlias = dict[int, int]
+type Moves = dict[int, int]
 """Maps each moved vnode to the slot of its new owner."""
 
 

@@ -14,13 +14,12 @@ from array import array
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import chain, product
-from typing import TypeAlias
 
 from uring.core.placement.initial import deal
 from uring.core.placement.replica_conflicts import Rebalance, chromatic
 from uring.core.placement.shares import Owners
 
-Members: TypeAlias = dict[tuple[int, int], list[int]]
+type Members = dict[tuple[int, int], list[int]]
 """Maps (class number, slot of the original owner) to the vnodes that have not moved yet, in
 ascending order."""
 

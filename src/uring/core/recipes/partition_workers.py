@@ -6,7 +6,7 @@ A Python worker sends these transactions itself.  For a worker that uses the Web
 
 import shlex
 from collections.abc import Mapping
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 import msgspec
 from attrs import define, field, frozen
@@ -34,7 +34,7 @@ Increases and decreases both count, and do not cancel out."""
 NOTICEABLE_SUM = 0.02
 """A report is also sent when the total load changes by this fraction."""
 
-State: TypeAlias = Literal["active", "drained", "leaving"]
+type State = Literal["active", "drained", "leaving"]
 
 
 def check_set_name(name: str) -> str:

@@ -3,7 +3,7 @@
 A process's key, ``problems/LEASE``, exists only while some of its work is stuck.
 """
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from uring.core.recipes.stored_json import Stored
 
@@ -20,7 +20,7 @@ _STUCK_WITHOUT_TOPIC = ("has a stuck handoff", "keeps failing")
 """The same for a ``RingMember``, whose reports have no topic.  These texts can never change."""
 type Topic = Literal["", "stuck", "kept", "backup", "disk"]
 """The topic of a ring worker's report: a stuck handoff or step, a kept copy, its backup or disk."""
-ProblemKind: TypeAlias = Literal["cluster", "database", "outbox", "worker", "clock", "divergence"]
+ProblemKind = Literal["cluster", "database", "outbox", "worker", "clock", "divergence"]
 
 
 class ProblemReport(Stored, frozen=True):

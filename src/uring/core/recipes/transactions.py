@@ -1,7 +1,5 @@
 """Functions that build the comparisons and operations of a transaction."""
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple

@@ -7,7 +7,7 @@ unknown.
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from heapq import nsmallest
-from typing import Annotated, Literal, Protocol, TypeAlias, get_args
+from typing import Annotated, Literal, Protocol, get_args
 
 from msgspec import Meta
 from msgspec.structs import replace
@@ -29,7 +29,7 @@ STEP_LENGTH = 30_000
 """Enough for a command with five paths of the greatest length."""
 TOO_MANY = "there are more reports than can be read"
 
-Route: TypeAlias = Literal["local", "forwarded", "keyless", "rejected", "unavailable", "failed"]
+Route = Literal["local", "forwarded", "keyless", "rejected", "unavailable", "failed"]
 """Where a request has gone."""
 ROUTES: tuple[Route, ...] = get_args(Route)
 type NoticeKind = Literal["pattern", "cookies", "blocked", "silent"]

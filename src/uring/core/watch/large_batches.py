@@ -7,7 +7,6 @@ the reactor for half a second.
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import attrgetter
-from typing import TypeAlias
 
 from msgspec.structs import replace
 
@@ -20,7 +19,7 @@ PART_BYTES = 1 << 20
 EVENT_BYTES = 1500
 """The fixed cost of encoding an event, expressed as an equivalent number of value bytes."""
 
-Part: TypeAlias = Sequence[Notification]
+type Part = Sequence[Notification]
 
 
 def size_of(events: Iterable[Event]) -> int:

@@ -8,7 +8,6 @@ import re
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
-from typing import TypeAlias
 
 from uring.client.errors import InvalidValue
 from uring.client.routers.tags import tag_of
@@ -18,7 +17,7 @@ from uring.integrations.asgi.headers import NAME, cookie_values, header_values
 from uring.integrations.asgi.interface import Message, Scope, Send
 from uring.integrations.asgi.key_sources import InvalidKey
 
-Header: TypeAlias = tuple[bytes, bytes]
+type Header = tuple[bytes, bytes]
 _DIRECTIVE = re.compile(rb'(?:[^,"]|"[^"]*")+')
 _FOR_SHARED_CACHES = (b"public", b"private", b"s-maxage")
 

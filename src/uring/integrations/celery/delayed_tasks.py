@@ -1,7 +1,5 @@
 """Delayed Celery tasks, which are stored as timers until a beat process sends them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from functools import partial

@@ -4,8 +4,6 @@ Celery subscribes to each member of a group as soon as it creates the group's re
 subscribed until somebody reads it.  Neither the caller of ``send_later`` nor beat ever does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

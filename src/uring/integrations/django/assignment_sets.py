@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, TypeAlias, Unpack, overload
+from typing import TYPE_CHECKING, Any, Unpack, overload
 
 from attrs import define, field
 from django.db import DEFAULT_DB_ALIAS
@@ -21,7 +21,7 @@ from uring.integrations.sql.owned_items import BaseOwnedItem, fenced_transaction
 if TYPE_CHECKING:
     from uring.client.sync.facade import JobResult
 
-    _Handler: TypeAlias = Callable[["OwnedItem[Data]"], JobResult]
+    _Handler = Callable[["OwnedItem[Data]"], JobResult]
 
 
 class OwnedItem(BaseOwnedItem[Data]):

@@ -1,7 +1,5 @@
 """The ``on_commit`` hooks that defer timer changes until their transaction commits."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count

@@ -1,7 +1,5 @@
 """The interface that each framework implements: connections, transactions and client calls."""
 
-from __future__ import annotations
-
 import hashlib
 import inspect
 import math

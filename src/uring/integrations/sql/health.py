@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 from uring.client import HealthProblem
 from uring.client.workers.error_text import describe_error
@@ -14,7 +14,7 @@ from uring.integrations.sql.table_access import Access, table_access
 PROGRESS_SECONDS = 1.0
 """How long the check watches old rows for progress before it reports them."""
 _POLL_SECONDS = 0.1
-Call: TypeAlias = Callable[[Callable[[], Any]], Any]
+type Call = Callable[[Callable[[], Any]], Any]
 
 
 def database_problems(

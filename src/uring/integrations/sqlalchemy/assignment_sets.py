@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, TypeAlias, Unpack, overload
+from typing import TYPE_CHECKING, Any, Unpack, overload
 
 from sqlalchemy.orm import Session
 
@@ -19,7 +19,7 @@ from uring.integrations.sqlalchemy.transactions import item_transaction
 if TYPE_CHECKING:
     from uring.client.sync.facade import JobResult
 
-    _Handler: TypeAlias = Callable[["OwnedItem[Data]"], JobResult]
+    _Handler = Callable[["OwnedItem[Data]"], JobResult]
 
 
 class OwnedItem(BaseOwnedItem[Data]):

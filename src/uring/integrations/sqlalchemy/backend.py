@@ -1,7 +1,5 @@
 """Adapts SQLAlchemy sessions to the interface in ``uring.integrations.sql``."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -14,7 +12,7 @@ from contextlib import (
     suppress,
 )
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from sqlalchemy import Connection as SQLAlchemyConnection
 from sqlalchemy import CursorResult, Engine, event, text
@@ -22,6 +20,7 @@ from sqlalchemy.exc import IntegrityError, InvalidRequestError
 from sqlalchemy.orm import Session
 from sqlalchemy.util import await_only, greenlet_spawn
 
+from uring.client.context import Context
 from uring.client.workers.tracing import without_root_spans
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
 from uring.integrations.sql.bounded_calls import WAIT_SECONDS, BoundedCalls
@@ -40,9 +39,6 @@ from uring.integrations.sqlalchemy.pools import (
 from uring.integrations.sqlalchemy.scopes import FlaskApplication
 from uring.integrations.sqlalchemy.tables import FENCE, OUTBOX
 from uring.utils.runtime.threaded import delaying_forks
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class SessionConnection(Connection):

@@ -1,18 +1,17 @@
 """The entry point of the SQLAlchemy integration.  ``asyncio.py`` is generated from it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, Self, Unpack, overload
+from typing import Any, Literal, Self, Unpack, overload
 
 from sqlalchemy import MetaData
 from sqlalchemy.orm import Session
 
 from uring.client import Health
 from uring.client.sync import Client, Lock, Run
+from uring.client.sync.facade import JobResult
 from uring.core.recipes.argument_checks import TTL_SECONDS
 from uring.core.recipes.values import Data
 from uring.integrations.application.jobs import STORED, run_locally
@@ -27,9 +26,6 @@ from uring.integrations.sql.outbox_table import Backlog
 from uring.integrations.sqlalchemy.application import SessionApplication
 from uring.integrations.sqlalchemy.assignment_sets import AssignmentSet
 from uring.integrations.sqlalchemy.timer_sets import TimerSet
-
-if TYPE_CHECKING:
-    from uring.client.sync.facade import JobResult
 
 
 class Database:

@@ -1,6 +1,6 @@
 """The commands that can appear in a format 1 log, for decoding its entries."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import msgspec
 from msgspec import Struct
@@ -45,7 +45,7 @@ class GetOp(_Fields, tag="g"):
     key: str
 
 
-Op: TypeAlias = PutOp | DeleteOp | GetOp
+Op = PutOp | DeleteOp | GetOp
 
 
 class Compare(_Fields):
@@ -61,7 +61,7 @@ class Txn(_Fields, tag="T"):
     otherwise: list[Op] = []
 
 
-KeyCommand: TypeAlias = Put | Delete | Cas | Txn
+KeyCommand = Put | Delete | Cas | Txn
 
 
 class Once(_Fields, tag="O"):
@@ -162,7 +162,7 @@ class LimitHandoffs(_Fields, tag="mL"):
     in_all: int
 
 
-RingCommand: TypeAlias = (
+RingCommand = (
     AddNode
     | RemoveNode
     | CommitPlan
@@ -198,8 +198,8 @@ class RecoverToken(_Fields, tag="tX"):
     digest: bytes
 
 
-TokenCommand: TypeAlias = AddToken | RemoveToken | RecoverToken
-Command: TypeAlias = (
+TokenCommand = AddToken | RemoveToken | RecoverToken
+Command = (
     KeyCommand | Once | Grant | KeepAlive | Revoke | Expire | SetSize | RingCommand | TokenCommand
 )
 

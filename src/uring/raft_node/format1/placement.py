@@ -9,8 +9,6 @@ replicas on one node.  Format 1 uses the current algorithm with its own budgets:
 briefly for a better assignment if a clash is unavoidable, and otherwise for longer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from uring.core.mring.model import Definition, Node, count_vnodes

@@ -3,7 +3,7 @@
 import operator
 import struct
 from collections import Counter, OrderedDict
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 from attrs import define, field
@@ -37,7 +37,7 @@ _RESULTS_BYTES_MAX = 16 << 20
 _RESULT_HEAD_BYTES = 25
 _UNKNOWN_COMMAND = bytes(16)
 
-Result: TypeAlias = tuple[Any, ...]
+type Result = tuple[Any, ...]
 """A command's result, as the tuple that format 1 stores under an idempotency key."""
 
 

@@ -1,7 +1,5 @@
 """Parsing of server addresses, which are either ``host:port`` or Twisted endpoint strings."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any

@@ -8,8 +8,6 @@ A node also dials *seeds*.  These are extra addresses that it was given, for exa
 cluster to join.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import TYPE_CHECKING, Any

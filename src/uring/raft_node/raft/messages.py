@@ -4,8 +4,6 @@
 or forwarded (ReadIndex, TransferLeader).
 """
 
-from typing import TypeAlias
-
 from msgspec import Struct
 
 from uring.raft_node.raft.types import Entry, Snapshot
@@ -129,7 +127,7 @@ class TimeoutNow(_Envelope, frozen=True, kw_only=True):
     """The leader's request that the receiver start an election immediately (thesis 3.10)."""
 
 
-Message: TypeAlias = (
+Message = (
     Append
     | AppendResponse
     | Vote

@@ -4,8 +4,6 @@ Each request scans a limited number of keys.  A page can therefore contain fewer
 requested, or none, and still have a cursor to continue from.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import suppress

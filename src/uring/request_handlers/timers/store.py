@@ -1,7 +1,5 @@
 """The node's implementation of the store through which jobs are selected and changed."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any

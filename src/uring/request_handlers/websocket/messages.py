@@ -6,7 +6,7 @@ commands; a client chooses one with Select.
 """
 
 from collections.abc import Iterable
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 import msgspec
 from msgspec import Raw, Struct
@@ -40,8 +40,8 @@ RID_MIN = -(1 << 63)
 RID_MAX = (1 << 64) - 1
 _FIELDS = dict[str, Raw]
 
-Channel: TypeAlias = Literal["kv", "mring", "ring", "uring"]
-Protocol: TypeAlias = Literal["KV", "Work", "MRing", "URing", "Status", "Version"]
+Channel = Literal["kv", "mring", "ring", "uring"]
+Protocol = Literal["KV", "Work", "MRing", "URing", "Status", "Version"]
 
 
 class Version(Arguments, frozen=True):

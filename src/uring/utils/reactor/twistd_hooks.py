@@ -6,14 +6,14 @@ import signal
 import sys
 from collections.abc import Callable
 from functools import partial
-from typing import Any, BinaryIO, TypeAlias
+from typing import Any, BinaryIO
 
 from twisted.logger import textFileLogObserver
 from twisted.python.logfile import LogFile
 
 _MODULE = "twisted.scripts._twistd_unix"
 
-Start: TypeAlias = Callable[[Callable[[], int]], None]
+type Start = Callable[[Callable[[], int]], None]
 """Starts the application.  A daemon's parent calls the argument, and exits with its result."""
 
 

@@ -9,8 +9,6 @@ Code that uses a runtime must allow for these differences between the implementa
 - ``runtime.Cancelled`` is an Exception in Twisted, and a BaseException elsewhere.
 """
 
-from __future__ import annotations
-
 import contextvars
 import inspect
 import os
@@ -20,14 +18,14 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Generator, Hashable
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Protocol
 
 from uring.utils.runtime.thread_pool import InThread
 
 if TYPE_CHECKING:
     from uring.utils.runtime.network import Network
 
-Ended: TypeAlias = Callable[[Any, BaseException | None], None]
+type Ended = Callable[[Any, BaseException | None], None]
 """A completion callback, called with the work's result and its exception (None on success)."""
 
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))

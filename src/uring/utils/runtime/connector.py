@@ -1,12 +1,10 @@
 """Opens connections with a timeout, using TLS for https:// endpoints."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from functools import partial
 from itertools import zip_longest
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from uring.utils.runtime.base import Future, Runtime, resolve
 from uring.utils.runtime.endpoints import SECURE, host_and_port
@@ -26,7 +24,7 @@ if TYPE_CHECKING:
 
     from uring.utils.inputs.certificate_renewal import Renewable
 
-Address: TypeAlias = tuple[int, Any]
+type Address = tuple[int, Any]
 """A socket's address family, and the address to connect to."""
 
 

@@ -1,7 +1,5 @@
 """Closes sockets in forked children, which would keep them open after the parent exits."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from typing import TYPE_CHECKING

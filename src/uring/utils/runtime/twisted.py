@@ -1,7 +1,5 @@
 """The Twisted runtime, which runs in the reactor."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import AbstractContextManager, nullcontext

@@ -2,7 +2,7 @@
 
 from base64 import b64encode
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import unquote
 
 from google.protobuf.message import Message
@@ -19,8 +19,6 @@ from uring.core.etcd_protocol.http2_frames import (
     frame,
 )
 from uring.server.api.etcd.server import EtcdFactory
-
-T = TypeVar("T", bound=Message)
 
 
 def b64(text: str) -> str:
@@ -98,7 +96,7 @@ class GrpcClient:
             self.write(frame(Kind.DATA, 0, stream, piece))
         self.write(frame(Kind.DATA, flags, stream, pieces[-1]))
 
-    def messages(self, stream: int, shape: type[T]) -> list[T]:
+    def messages[T: Message](self, stream: int, shape: type[T]) -> list[T]:
         """Return the messages that have come on a stream."""
         data = b"".join(
             payload
@@ -127,12 +125,12 @@ class GrpcClient:
         assert status is not None, "the connection was closed"
         return status
 
-    async def receive(self, stream: int, shape: type[T], count: int = 1) -> Sequence[T]:
+    async def receive[T: Message](self, stream: int, shape: type[T], count: int = 1) -> Sequence[T]:
         """Return all messages of a stream when there are ``count``."""
         await self.raw.until(lambda received: len(self.messages(stream, shape)) >= count)
         return self.messages(stream, shape)
 
-    async def call(self, name: str, request: Message, shape: type[T], **more: str) -> T:
+    async def call[T: Message](self, name: str, request: Message, shape: type[T], **more: str) -> T:
         """Return the response to a call that succeeds."""
         stream = self.open(name, **more)
         self.send(stream, request, END_STREAM)

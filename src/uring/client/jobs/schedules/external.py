@@ -5,14 +5,13 @@ exactly one succeed.  A process that dies or hangs therefore delays only the run
 claimed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from attrs import evolve
 
+from uring.client.context import Context
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.batching import Operations
 from uring.client.jobs.schedules.claim import ScheduleClaim, is_unchanged, put_history, put_state
@@ -26,9 +25,6 @@ from uring.core.recipes.jobs.schedules.keys import REMOVED, RUN, STATE
 from uring.core.recipes.jobs.schedules.state import Attempt, Offer, State, encode
 from uring.core.recipes.transactions import delete_op, put_op
 from uring.errors import UringError
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 WATCH_SECONDS = 1.0
 """How long to wait for the watch to report a change.  Waiting only saves requests.  It is safe to

@@ -1,15 +1,12 @@
 """Runs one schedule in this process: waits for each run, claims it, and records its result."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from attrs import asdict, evolve
 from msgspec.structs import replace
 
-from uring.client.context import process_name
+from uring.client.context import Context, process_name
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.jobs.batching import Operations
 from uring.client.jobs.crash_isolation import Mark
@@ -40,9 +37,6 @@ from uring.core.recipes.transactions import delete_op, put_op
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition
 from uring.utils.runtime.thread_pool import ReusedThreads
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 FEW_SCHEDULES = 200
 """A client with more schedules than this claims each run in advance.

@@ -1,16 +1,15 @@
 """A recurring job, each run of which is executed by one of the participating processes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, get_args
+from typing import Any, get_args
 from zoneinfo import ZoneInfo
 
 from attrs import evolve
 
 from uring.client.calls.keys import KeyCalls
+from uring.client.context import Context
 from uring.client.errors import RETRY_SECONDS, InvalidValue
 from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Service, Waiter
@@ -43,9 +42,6 @@ from uring.core.recipes.jobs.schedules.state import Crashes, Missed, State, run_
 from uring.core.recipes.jobs.time_arguments import check_time, make_timetable
 from uring.core.recipes.transactions import compare, delete_op, get_op
 from uring.errors import Conflict, NotFound
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class Schedule(Service):

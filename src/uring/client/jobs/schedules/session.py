@@ -1,13 +1,11 @@
 """The session, including its lease and watch, that all of a client's schedules share."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterable
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 import msgspec
 
-from uring.client.context import process_name
+from uring.client.context import Context, process_name
 from uring.client.errors import InvalidValue
 from uring.client.jobs.schedules.claim_order import Order, Ranking
 from uring.client.jobs.schedules.writer import Writer
@@ -15,9 +13,6 @@ from uring.client.jobs.session import JobSession
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.jobs.schedules.keys import LIVE, RUN, WORKER
 from uring.core.recipes.jobs.schedules.state import Offer, WorkerInfo, encode
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 SLICE = 50
 """How many schedules to process before yielding to the event loop, so that leases get renewed."""

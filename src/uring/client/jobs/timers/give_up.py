@@ -1,13 +1,12 @@
 """Calls a timer set's ``on_give_up`` callback.  See ``core/recipes/jobs/give_up_calls.py``."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from uring.client.context import Context
 from uring.client.data_types import DataType
 from uring.client.errors import InvalidType
 from uring.client.jobs.batching import Found, Operations, all_hold
@@ -28,9 +27,6 @@ from uring.client.wrappers import core_of
 from uring.core.recipes.jobs.give_up_calls import calls_name, is_withdrawn, timer_of
 from uring.core.recipes.jobs.timers import Record, TimerKeys
 from uring.core.recipes.transactions import compare
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 def check_callback(context: Context, callback: Callable[..., Any]) -> None:

@@ -1,22 +1,17 @@
 """Reads the history of timers, and stores its retention period."""
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 import msgspec
 
 from uring.client.calls.keys import KeyCalls
+from uring.client.context import Context
 from uring.client.jobs.past_run import PastRun
 from uring.core.recipes.jobs.due_times import Timetable
 from uring.core.recipes.jobs.timer_history import Event, History, SetOptions, keep_of
 from uring.core.recipes.jobs.timers import TimerKeys
 from uring.core.recipes.transactions import compare, delete_op, get_op, put_op
 from uring.errors import DiskFull
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 async def store_keep(context: Context, keys: TimerKeys, keep: int | None) -> None:

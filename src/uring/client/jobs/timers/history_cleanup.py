@@ -1,11 +1,9 @@
 """Deletes timer histories that have expired, and the oldest ones if a set has too many."""
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from uring.client.calls.keys import KeyCalls
+from uring.client.context import Context
 from uring.client.errors import InvalidValue
 from uring.client.jobs.time_travel import now_ms
 from uring.client.jobs.timers.history import store_keep
@@ -17,9 +15,6 @@ from uring.core.recipes.jobs.timers import TimerKeys
 from uring.core.recipes.transactions import compare, delete_op, get_op
 from uring.errors import NotFound
 from uring.utils.runtime.base import Condition
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 BATCH = 60
 """The number of timers whose history is deleted in one transaction."""

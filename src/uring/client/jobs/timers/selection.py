@@ -3,11 +3,9 @@
 ``fair_queue.py`` decides which timer is next.  With a rate limit, ``grants.py`` decides when.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.client.jobs.timers.limits import Limits
 from uring.client.jobs.timers.queues.fair_queue import FairQueue
 from uring.client.jobs.timers.rate_limits.grants import Choice, Grant, Grants
@@ -17,9 +15,6 @@ from uring.client.jobs.timers.rate_limits.set_limit import SetLimit
 from uring.client.rate_limits.rate_limit import RateLimit
 from uring.core.recipes.jobs.timer_limits import FULL, Capacity
 from uring.utils.runtime.thread_pool import InThread
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class Selection:

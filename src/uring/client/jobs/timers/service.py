@@ -1,19 +1,13 @@
 """The part of Timers that its ``on_give_up`` callback's worker needs too."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from uring.client.calls.keys import KeyCalls
+from uring.client.context import Context
 from uring.client.data_types import DataType
 from uring.client.jobs.lifecycle import Service
 from uring.client.jobs.time_travel import now_ms
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.core.recipes.jobs.keyed_timers import PERIOD_MS
 from uring.core.recipes.jobs.timers import TimerKeys
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class TimerService(Service):

@@ -1,11 +1,10 @@
 """The state that the parts of one timer worker share."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from attrs import define, field
 
+from uring.client.context import Context
 from uring.client.data_types import DataType
 from uring.client.jobs.batching import Exchange
 from uring.client.jobs.job import Job
@@ -17,9 +16,6 @@ from uring.client.jobs.timers.queues.unusable_timers import UnusableTimers
 from uring.client.jobs.timers.selection import Selection
 from uring.core.recipes.jobs.timers import TimerKeys
 from uring.utils.runtime.thread_pool import InThread
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 @define(eq=False, kw_only=True)

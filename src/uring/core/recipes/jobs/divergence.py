@@ -11,14 +11,14 @@ An alarm exists from a divergence until its repair.  An assignment set's alarm i
 """
 
 import re
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from uring.core.recipes import assignments, problems
 from uring.core.recipes.jobs import timers
 from uring.core.recipes.stored_json import Stored
 
 ALARMS = problems.PREFIX + "~divergence/"
-Store: TypeAlias = Literal["cluster", "database"]
+Store = Literal["cluster", "database"]
 _COUNTER = re.compile(f"({timers.PREFIX}|{assignments.PREFIX})[^/]+/counter/[0-9a-f]+")
 
 

@@ -6,7 +6,7 @@ run only if the job was running alone, and the client isolates jobs that keep cr
 others.
 """
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import msgspec
 from attrs import frozen
@@ -52,7 +52,7 @@ GIVEN_UP = "given up: its process has ended in the last attempt that max_attempt
 TIMED_OUT = "TimeoutError: the job has not ended within its time limit"
 SHORT_ERROR_BYTES = 120
 
-Outcome: TypeAlias = Literal["succeeded", "failed", "interrupted", "cancelled", "skipped"]
+type Outcome = Literal["succeeded", "failed", "interrupted", "cancelled", "skipped"]
 
 
 def outcome_of(error: str | None, is_skipped: bool = False) -> Outcome:

@@ -3,8 +3,6 @@
 The client implements it with requests, and the node with its engine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 

@@ -1,14 +1,14 @@
 """Decides how a stored timer or item differs from the expected one."""
 
 import hashlib
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 import msgspec
 
 from uring.core.recipes.jobs.timers import Record
 
-Kind: TypeAlias = Literal["missing", "changed", "extra", "given_up", "skipped"]
-State: TypeAlias = Literal["waiting", "retrying", "running", "given_up"]
+type Kind = Literal["missing", "changed", "extra", "given_up", "skipped"]
+type State = Literal["waiting", "retrying", "running", "given_up"]
 TOLERANCE_MS = 1000
 
 

@@ -1,7 +1,6 @@
 """The table of etcd RPCs, with their gRPC names and JSON API paths."""
 
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
 
 from attrs import frozen
 from google.protobuf.message import Message
@@ -16,7 +15,7 @@ from uring.server.api.etcd.maintenance import SnapshotStream
 from uring.server.api.etcd.streams import Receiver, Stream
 from uring.server.api.etcd.watch import WatchStream
 
-Call: TypeAlias = Callable[..., Awaitable[Message | LargeResponse | ranges.LargeRange]]
+type Call = Callable[..., Awaitable[Message | LargeResponse | ranges.LargeRange]]
 
 
 @frozen

@@ -5,21 +5,16 @@ The timers first use the headroom.  If that is used up, a one-off timer's job ca
 only they can free.  Any other timer waits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.client.errors import RETRY_SECONDS
 from uring.client.jobs.run import Executing, Run
 from uring.client.problems import Problem
 from uring.core.recipes.jobs.timers import Record
 from uring.core.recipes.quota_hints import Hint
 from uring.errors import UringError
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 SUCCESSOR_EXTRA_BYTES = 256
 """By how much a successor's data may exceed that of the running timer."""

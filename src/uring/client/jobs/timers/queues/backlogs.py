@@ -14,17 +14,16 @@ The second scan skips a backlog of any age in one step, but has to visit keys th
 timers.  The worker has caught up as soon as either scan finishes.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
 from operator import attrgetter
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from uring.client.calls.keys import read_pages
+from uring.client.context import Context
 from uring.client.errors import RETRY_SECONDS, InvalidValue
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.session import JobSession
@@ -39,9 +38,6 @@ from uring.core.recipes.jobs.keyed_timers import PERIOD_MS, KeyedIndex, Position
 from uring.core.recipes.values import Value, from_json, key_from_json
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 SCAN_PAGE = 500
 KEY_PAGE = 32

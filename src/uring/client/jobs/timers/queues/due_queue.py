@@ -4,16 +4,15 @@ Workers divide these timers into *shares* by a hash of their names, and each wor
 share.  A worker is *full* if it has no capacity for another job.
 """
 
-from __future__ import annotations
-
 from bisect import bisect, insort
 from collections.abc import Callable, Sequence
 from operator import itemgetter
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 from zlib import crc32
 
 from attrs import define, field
 
+from uring.client.context import Context
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.jobs.timers.queues.unusable_timers import UnusableTimers
 from uring.client.results import Page
@@ -25,10 +24,6 @@ from uring.core.recipes.jobs.timers import Entry, TimerKeys
 from uring.core.recipes.values import Value, from_json, key_from_json
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
-
 
 PAGE = 500
 """How many index keys are read per request.  A worker caches up to twice as many."""

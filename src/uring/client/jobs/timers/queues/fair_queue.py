@@ -3,11 +3,9 @@
 Timers without a concurrency key come from ``due_queue.py``, and the others from ``keyed_queue.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.limits import Limits
 from uring.client.jobs.timers.queues.due_queue import Due, DueQueue
@@ -15,9 +13,6 @@ from uring.client.jobs.timers.queues.keyed_queue import KeyedQueue, OnKeyChange
 from uring.client.jobs.timers.queues.unusable_timers import UnusableTimers
 from uring.client.results import Item
 from uring.core.recipes.jobs.timers import TimerKeys
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class FairQueue:

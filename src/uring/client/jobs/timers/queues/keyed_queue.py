@@ -6,15 +6,14 @@ storing them.  To avoid conflicts, each worker prefers its own *share* of the ke
 hash.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from uring.client.context import Context
 from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.queues.backlog import Backlog
 from uring.client.jobs.timers.queues.backlogs import Backlogs
@@ -22,9 +21,6 @@ from uring.client.jobs.timers.queues.due_queue import STAND_IN_MS, Due, SharedQu
 from uring.client.jobs.timers.queues.unusable_timers import UnusableTimers
 from uring.client.results import Item
 from uring.core.recipes.jobs.keyed_timers import KeyedIndex
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 LEAD_MAX = 3
 """How many rounds ahead a concurrency key's next turn can be.

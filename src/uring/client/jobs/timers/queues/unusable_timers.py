@@ -5,19 +5,15 @@ and a timer that keeps being postponed is never late.  ``health()`` does not fai
 timers still run, and a restart would not help.
 """
 
-from __future__ import annotations
+from typing import NamedTuple
 
-from typing import TYPE_CHECKING, NamedTuple
-
+from uring.client.context import Context
 from uring.client.jobs.clock import JobClock
 from uring.client.problems import LapsingProblem, Problem
 from uring.core.recipes.jobs.due_times import is_known_zone
 from uring.core.recipes.jobs.timer_status import is_late
 from uring.core.recipes.jobs.timers import Entry
 from uring.core.recipes.values import Value
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 CHECK_SECONDS = 10.0
 _TZDATA = "upgrade the tzdata package and restart the worker"

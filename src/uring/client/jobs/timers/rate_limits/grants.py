@@ -7,17 +7,16 @@ no job starts goes to another timer, or is refunded.
 ``set_limit.py`` applies one limit to a whole set, and ``key_limits.py`` a limit to each key.
 """
 
-from __future__ import annotations
-
 import math
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from attrs import define, field
 
+from uring.client.context import Context
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.timers.limits import CONCURRENCY_MAX
 from uring.client.jobs.timers.queues.due_queue import Due
@@ -29,9 +28,6 @@ from uring.core.recipes.jobs.schedules.views import OVERDUE_SECONDS
 from uring.core.recipes.jobs.timer_limits import Capacity
 from uring.errors import DiskFull, UringError
 from uring.utils.runtime.base import Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 REVIEW_SECONDS = 2.0
 """How often a worker checks whether its waiting timers and their limits have changed."""

@@ -7,17 +7,15 @@ does not hold up keys with other limits.  A line keeps the fair queue's order, a
 whenever a grant has arrived.  No step takes longer because a line is long.
 """
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict, deque
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import islice, takewhile
-from typing import TYPE_CHECKING
 
 from attrs import define, field
 
+from uring.client.context import Context
 from uring.client.errors import RETRY_SECONDS
 from uring.client.jobs.timers.queues.due_queue import Due
 from uring.client.jobs.timers.queues.fair_queue import FairQueue
@@ -35,9 +33,6 @@ from uring.core.recipes.jobs.timer_limits import EXCEPTIONS_MAX, Capacity
 from uring.errors import UringError
 from uring.utils.batching import slices
 from uring.utils.runtime.base import Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 LOOKUPS_MAX = 8
 """The maximum number of periodic rate limit lookups that run concurrently.  It is also the maximum

@@ -1,20 +1,16 @@
 """Finds the rate limit for a concurrency key by calling the user's ``rate_limit`` function."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from uring.client.context import Context
 from uring.client.jobs.timers.limits import check_rate_limit
 from uring.client.problems import LapsingProblem, Problem
 from uring.client.rate_limits.rate_limit import RateLimit
 from uring.client.workers.error_text import describe_error
 from uring.utils.runtime.thread_pool import InThread
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 SLOW_SECONDS = 10.0
 """A ``rate_limit`` function that takes longer than this is reported as a notice."""

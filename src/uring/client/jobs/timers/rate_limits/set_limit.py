@@ -3,21 +3,16 @@
 The timers stay in the fair queue, which chooses one of them whenever a grant has arrived.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.client.jobs.timers.queues.fair_queue import FairQueue
 from uring.client.jobs.timers.rate_limits.grants import Choice, Grants, Requests
 from uring.client.problems import LINGER_SECONDS
 from uring.client.rate_limits.rate_limit import RateLimit
 from uring.core.recipes.jobs.timer_limits import Capacity
 from uring.errors import UringError
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class SetLimit(Grants):

@@ -4,8 +4,6 @@ After an upgrade, a running worker talks to a child of the new release.  So keep
 which are the messages' tags, and give each new field a default.
 """
 
-from typing import TypeAlias
-
 import msgspec
 
 from uring.client.named_rings.errors import BackupError, CopiedDisk, LoadRefused
@@ -183,7 +181,5 @@ class Locking(Message, frozen=True):
     """The database's path within the root."""
 
 
-Request: TypeAlias = (
-    Open | Stage | Publish | Flush | StoreProgress | Identify | Download | CheckUnlocked
-)
-Reply: TypeAlias = Identified | Opened | Staged | Published | Done | Failed | Working | Locking
+Request = Open | Stage | Publish | Flush | StoreProgress | Identify | Download | CheckUnlocked
+Reply = Identified | Opened | Staged | Published | Done | Failed | Working | Locking

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Iterator
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple
 
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.ring_files.backups.shared.location import is_bucket, locate
@@ -16,7 +16,7 @@ from uring.core.recipes.argument_checks import check_seconds
 
 # -- backup_exclude and backup_independent ---------------------------------------------------------
 
-Group: TypeAlias = Literal["excluded", "independent", "set"]
+type Group = Literal["excluded", "independent", "set"]
 _CHARACTER_CLASS = re.compile(r"\[!?+.[^]]*]")
 
 
