@@ -33,10 +33,14 @@ class RequestTests(CommandTestCase):
         for name in names:
             stored |= timer_keys("mail", name, -1, error="OSError", failed=True, attempts=1)
         self.client.txn(then=[put_op(*each) for each in stored.items() if each[1] is not None])
-        before = self.requests_served()
+        start = self.requests_served()
+        self.listed("timers", "list", "mail", names[0], "--failed")
+        after_one = self.requests_served()
         found = self.listed("timers", "list", "mail", "--failed")
         self.assertEqual([each["name"] for each in found], names)
-        self.assertIn(self.requests_served() - before - 1, range(1, 5))  # one reads the metrics
+        for_one, for_all = after_one - start, self.requests_served() - after_one
+        self.assertGreater(for_one, 1)  # reading the metrics is one request
+        self.assertLess(for_all, for_one + 3)
 
     def test_the_owner_of_a_partition_is_looked_up_once_for_all_its_items(self):
         for name in "abc":

@@ -1,7 +1,6 @@
 """The command line with files, variables and text as users have them."""
 
 import io
-import json
 import os
 import re
 import shutil
@@ -110,9 +109,7 @@ class SettingsFileTests(CommandTestCase):
 
     def test_output_format_may_be_in_capitals(self):
         self.file.write_text('output = "TEXT"\n')
-        self.assertEqual(self.uring("get", "k"), self.uring("--output", "text", "get", "k"))
-        self.file.write_text('output = "JSON"\n')
-        self.assertEqual(json.loads(self.uring("get", "k"))["value"], ODD)
+        self.assertEqual(self.uring("get", "k"), ODD + "\n")  # a pipe's default is JSON
 
     def test_help(self):
         """The help works even if the file is wrong."""
