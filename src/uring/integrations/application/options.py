@@ -1,5 +1,7 @@
 """The options of the decorators that declare jobs."""
 
+from __future__ import annotations
+
 from collections.abc import Callable
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
