@@ -1,6 +1,7 @@
 """The command line with files, variables and text as users have them."""
 
 import io
+import json
 import os
 import re
 import shutil
@@ -110,6 +111,8 @@ class SettingsFileTests(CommandTestCase):
     def test_output_format_may_be_in_capitals(self):
         self.file.write_text('output = "TEXT"\n')
         self.assertEqual(self.uring("get", "k"), ODD + "\n")  # a pipe's default is JSON
+        self.file.write_text('output = "JSON"\n')
+        self.assertEqual(json.loads(self.uring("get", "k"))["value"], ODD)
 
     def test_help(self):
         """The help works even if the file is wrong."""
