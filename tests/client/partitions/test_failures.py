@@ -173,8 +173,9 @@ class LossTests(PartitionsTestCase):
             ending.callback(None)
             self.pass_time(3 * TTL)
         warnings = [formatEvent(each) for each in logs if each["log_level"] == LogLevel.warn]
-        self.assertEqual(len(warnings), 1)
-        self.assertIn("when its work on these partitions has stopped: 5", warnings[0])
+        self.assertEqual(len(warnings), 2)
+        self.assertIn("is being stopped: the lease was not renewed", warnings[0])
+        self.assertIn("when its work on these partitions has stopped: 5", warnings[1])
         self.assertEqual(self.loads(), {"a": 8})
 
     def test_paused(self) -> None:

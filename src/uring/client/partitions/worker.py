@@ -309,6 +309,9 @@ class Membership:
         if self.has_ended:
             return
         self.has_ended = True
+        if self.parts and not self._is_leaving:
+            text = "the work on {name} is being stopped: {reason}"
+            self._runtime.log.warn(text, name=self._partitions, reason=reason)
         self._report.close()
         for watching in self._following:
             watching.cancel()
