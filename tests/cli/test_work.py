@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 import sys
+from contextlib import chdir
 from unittest import SkipTest, mock
 
 from tests.cli.work_support import SLEEP, WorkTestCase
@@ -66,6 +67,20 @@ class InputTests(WorkTestCase):
     def test_missing_program_is_refused_before_joining(self):
         self.uring("work", "items", "feeds", "no-such-program", code=127)
         self.assertEqual(self.client.all_partitions(), [])
+
+    def test_options_after_the_command_need_a_separator_before_it(self):
+        kinds = (("work", kind) for kind in ("items", "partitions", "timers"))
+        for words in (*kinds, ("lock",), ("elect",), ("run",), ("cron", "job")):
+            for command in (("echo", "a", "--timeout", "5", "b"), ("sh", "-x")):
+                self.assertIn('write "--" before', self.uring(*words, "x", *command, code=2))
+
+    def test_script_that_cannot_start_is_reported_with_the_cause(self):
+        script = self.log.with_name("crlf.sh")
+        script.write_bytes(b"#!/bin/sh\r\n")
+        script.chmod(0o755)
+        self.assertIn("CRLF", self.uring("lock", "x", "--", str(script), code=126))
+        with chdir(script.parent):
+            self.assertIn("write ./", self.uring("work", "items", "x", "--", script.name, code=127))
 
 
 @slow

@@ -33,6 +33,14 @@ class CheckpointTests(WorkTestCase):
         self.work("items", f'seq 20000 >> "$URING_CHECKPOINT_FILE"; {SLEEP}')
         self.wait_until(lambda: self.client.get(KEY) == "20000")
 
+    def test_carriage_return_and_blank_lines_are_ignored(self):
+        self.work("items", rf"""printf '5\r\n\r\n\n' > "$URING_CHECKPOINT_FILE"; {SLEEP}""")
+        self.assertEqual(self.wait_until(lambda: self.client.get(KEY, detail=True)).value, "5")
+
+    def test_missing_line_break_is_reported_while_the_command_runs(self):
+        worker = self.work("items", 'while sleep 0.2; do printf 5 > "$URING_CHECKPOINT_FILE"; done')
+        self.wait_until(lambda: "does not end in a line break" in worker.output)
+
     def test_next_owner_begins_with_the_last_checkpoint(self):
         last = "sleep 0.3; save first; save last; exit"
         script = f"trap '{last}' TERM; note from $URING_CHECKPOINT; {SLEEP} & wait"

@@ -31,6 +31,7 @@ PAUSE_SECONDS = 0.1
 CHECK_SECONDS = 2.0
 """How often to retry a refused checkpoint, and to check that the pipe is still there."""
 _PIPE_BYTES = 1 << 16
+_INCOMPLETE = "its last line does not end in a line break"
 
 
 class CheckpointFile:
@@ -50,6 +51,7 @@ class CheckpointFile:
         self._unstored: bytes | None = None
         """The newest complete line, until it is stored."""
         self._incomplete = b""
+        self._incomplete_since = 0.0
         self._has_exited = Event()
 
     def load(self) -> str:
@@ -100,12 +102,15 @@ class CheckpointFile:
                 self._read(pipe)
             else:
                 self._check(path)
+            if self._incomplete and seconds() >= self._incomplete_since + CHECK_SECONDS:
+                self._incomplete_since = seconds()
+                self._report(_INCOMPLETE)
 
     def _finish(self, path: str, pipe: int) -> None:
         self._read(pipe)
         self._check(path)
         if self._incomplete:
-            self._report("its last line does not end in a line break")
+            self._report(_INCOMPLETE)
         give_up_at = seconds() + self._ttl
         while self._unstored is not None and not self._store(is_last=True):
             if seconds() >= give_up_at:
@@ -116,7 +121,10 @@ class CheckpointFile:
         with suppress(BlockingIOError):
             *lines, rest = (self._incomplete + os.read(pipe, 16 * _PIPE_BYTES)).split(b"\n")
             self._incomplete = rest[: BYTES_MAX + 1]  # enough to show that it is too long
-            for line in reversed(lines):
+            if lines or not self._incomplete_since:
+                self._incomplete_since = seconds() if rest else 0.0
+            # A blank line must not make the next process start from the beginning.
+            for line in filter(None, (each.removesuffix(b"\r") for each in reversed(lines))):
                 if len(line) > BYTES_MAX:
                     self._report(f"a line has more than {BYTES_MAX} bytes")
                 elif b"\0" in line:

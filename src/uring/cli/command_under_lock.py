@@ -4,6 +4,7 @@ This serves ``uring lock``, ``elect``, ``cron`` and ``work``.
 """
 
 import os
+import shutil
 import signal
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
@@ -138,7 +139,10 @@ def _start(command: Sequence[str], environment: Mapping[Any, Any], **options: An
     try:
         return Popen(command, env=environment, **options)
     except OSError as error:
-        raise Stop(NOT_EXECUTABLE, f"{command[0]}: {error.strerror}") from None
+        reason = error.strerror
+        if isinstance(error, FileNotFoundError) and shutil.which(command[0]):
+            reason = "its interpreter is missing; check its first line, which must not end in CRLF"
+        raise Stop(NOT_EXECUTABLE, f"{command[0]}: {reason}") from None
 
 
 def _kill_time(holder: Holder | FencedKey, ttl: float) -> float:

@@ -9,6 +9,7 @@ from uring.cli.command_job import COMMAND, KEEP_OUTPUT, CommandJob, retry_option
 from uring.cli.command_under_lock import Holder, Output, run_command
 from uring.cli.commands.lock import NAME, TTL
 from uring.cli.commands.run import reaping_orphans, require_executable
+from uring.cli.runs_command import RunsCommand
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.sync import Client
@@ -16,7 +17,7 @@ from uring.core.recipes.jobs.schedules.state import Missed
 from uring.utils.inputs.units import parse_duration
 
 
-@click.command()
+@click.command(cls=RunsCommand)
 @NAME
 @click.argument("expression")
 @COMMAND

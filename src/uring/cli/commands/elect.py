@@ -9,13 +9,14 @@ from uring.cli.commands.lock import NAME, TTL, WAIT, hold
 from uring.cli.commands.run import reaping_orphans
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show
+from uring.cli.runs_command import RunsCommand
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import Leader
 from uring.client.sync import Client
 
 
-@click.command()
+@click.command(cls=RunsCommand)
 @NAME
 @click.argument("value", required=False)
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)

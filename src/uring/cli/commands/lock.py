@@ -12,6 +12,7 @@ from uring.cli.commands.run import reaping_orphans, require_executable
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show
 from uring.cli.parameter_types import Duration, Parsed
+from uring.cli.runs_command import RunsCommand
 from uring.cli.settings import Settings
 from uring.cli.with_client import on_signals, with_client
 from uring.client import LockLost
@@ -54,7 +55,7 @@ If --wait runs out, the exit code is 3, or 4 if no node responded.
 """
 
 
-@click.command(help=_LOCK_HELP)
+@click.command(cls=RunsCommand, help=_LOCK_HELP)
 @NAME
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @TTL

@@ -16,10 +16,11 @@ from typing import Any, NoReturn
 import click
 
 from uring.cli.exit_codes import NO_COMMAND, NOT_EXECUTABLE, Stop
+from uring.cli.runs_command import RunsCommand
 from uring.client.witness.program import interpreter_arguments
 
 
-@click.command()
+@click.command(cls=RunsCommand)
 @click.argument("name")
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 def run(name: str, command: tuple[str, ...]) -> None:
@@ -43,6 +44,8 @@ def require_executable(program: str) -> None:
     """Raise Stop if there is no such program, or if it cannot be executed."""
     if shutil.which(program) is not None:
         return
+    if shutil.which(f"./{program}") is not None:
+        raise Stop(NO_COMMAND, f"{program} is not on the PATH; write ./{program}")
     if os.path.exists(program):
         raise Stop(NOT_EXECUTABLE, f"{program}: cannot be executed")
     raise Stop(NO_COMMAND, f"{program}: no such command")

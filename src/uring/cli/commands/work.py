@@ -22,6 +22,7 @@ from uring.cli.commands.lock import TTL
 from uring.cli.commands.run import reaping_orphans, require_executable
 from uring.cli.exit_codes import NOT_FOUND, Stop
 from uring.cli.parameter_types import Duration
+from uring.cli.runs_command import RunsCommand
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.internal import advise_when_full
@@ -92,7 +93,7 @@ def work(settings: Settings) -> None:
     settings.accepts_etcd = True
 
 
-@work.command()
+@work.command(cls=RunsCommand)
 @_command_options
 @click.option(
     "--count",
@@ -138,7 +139,7 @@ def items(
         worker.run(serve, max_items=max_processes)
 
 
-@work.command()
+@work.command(cls=RunsCommand)
 @_command_options
 @click.option("--count", type=click.IntRange(1), help="The number of partitions of a new set.")
 @_worker_options
@@ -190,7 +191,7 @@ def partitions(
             raise Stop(NOT_FOUND, text) from None
 
 
-@work.command()
+@work.command(cls=RunsCommand)
 @_command_options
 @click.option(
     "--concurrency",
