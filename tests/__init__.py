@@ -19,9 +19,9 @@ Slow tests
 
 bin/test should finish in about five minutes on two cores.  If a test takes more than about 0.15
 seconds, or 0.3 for a safety check, decorate it or its class with ``selection.slow``.  Keep it quick
-if no other quick test reaches its module.  ``bin/test --reporter=timing TEST`` prints each test's
-duration.  After ``.ci/run``, run ``python -m tests.runner.durations build/ci/*.jsonl``, so that the
-longest tests start first.
+if no other quick test reaches its module.  bin/test names the quick tests above 0.3 CPU seconds,
+and ``bin/test --reporter=timing TEST`` prints each test's duration.  After ``.ci/run``, run
+``python -m tests.runner.durations build/ci/*.jsonl``, so that the longest tests start first.
 
 In a property test, write ``max_examples=examples(200)``, with ``support.properties.examples``.  It
 tries five examples among the quick tests, and all of them if you name it.  With the variable

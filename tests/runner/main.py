@@ -16,7 +16,7 @@ from twisted.scripts import trial
 
 from tests import MEASUREMENTS_VARIABLE
 from tests.integrations.django import cases
-from tests.runner import results
+from tests.runner import limit, results
 from tests.runner.durations import longest_first
 from tests.runner.recording import Recorder
 from tests.runner.supervision import supervise_tests
@@ -44,7 +44,8 @@ def main():
         except UsageError as error:
             print(error, file=sys.stderr)
             return INCOMPLETE
-        return _run(options, Path(scratch, "measurements"), Path(path).absolute())
+        is_quick = sys.argv[1] == "quick"
+        return _run(options, Path(scratch, "measurements"), Path(path).absolute(), is_quick)
 
 
 def _isolate(scratch):
@@ -80,7 +81,7 @@ def _parse(words):
     return options
 
 
-def _run(options, measurements, path):
+def _run(options, measurements, path, is_quick):
     """Do what ``trial.run`` does, which accepts only reporters that are installed as plugins."""
     measurements.touch()
     if options["jobs"]:
@@ -98,6 +99,8 @@ def _run(options, measurements, path):
             super().done()
             found = self.results(measurements)
             results.write(path, found)
+            if is_quick and (lines := limit.report(found)):
+                print(*lines, sep="\n")
             if not found or self.testsRun < expected:
                 print(f"Only {self.testsRun} of {expected} tests ran.", file=sys.stderr)
                 code = INCOMPLETE

@@ -29,6 +29,8 @@ class Result:
     seconds: float = 0
     cpu_seconds: float = 0
     """Includes imports, the test's processes, and the shared servers that it uses."""
+    own_cpu_seconds: float | None = None
+    """Without loading the test.  None if it has imported a library or started a shared server."""
 
 
 def write(path, results):

@@ -6,6 +6,7 @@ A test that fails only on its first try records that try in the folder ``SAMPLE_
 import os
 import subprocess
 import sys
+from importlib import import_module
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -43,6 +44,12 @@ class Samples(SynchronousTestCase):
         server = _busy_server()
         print(file=server.stdin, flush=True)
         server.stdout.readline()
+
+    def test_running_shared_server(self):
+        _busy_server()
+
+    def test_first_import(self):
+        import_module("celery.app.base")
 
     def test_skip(self):
         self.skipTest("the hardware is missing")

@@ -27,6 +27,8 @@ from uring.testing.node import Host
 GC_THRESHOLDS = (10_000, 20, 20)
 """With the defaults, a worker spends much of its time scanning the modules that it has imported."""
 MODULES_PER_FREEZE = 300
+MODULES_PER_LIBRARY = 10
+"""Importing fewer modules takes too little time to excuse a test."""
 _frozen_modules = 0
 
 
@@ -54,6 +56,8 @@ def _supervise(test, result, meter, measurements):
     _freeze_imports()
     baseline = leftovers.Baseline()
     leftovers.process_used.clear()
+    modules, servers = len(sys.modules), leftovers.shared_count()
+    loading_seconds = meter.read(uses_processes=False)
     began = time.monotonic()
     with nullcontext() if needs_real_starts(test) else forked_starts():
         SynchronousTestCase.run(test, result)
@@ -61,10 +65,14 @@ def _supervise(test, result, meter, measurements):
         baseline.check()
     except leftovers.LeftBehind:
         result.addError(test, Failure())
+    cpu_seconds = meter.read(leftovers.process_used.is_set())
+    has_imported = len(sys.modules) >= modules + MODULES_PER_LIBRARY
+    has_paid_for_others = has_imported or leftovers.shared_count() > servers
     measurement = {
         "name": test.id(),
         "seconds": round(time.monotonic() - began, 3),
-        "cpu_seconds": round(meter.read(leftovers.process_used.is_set()), 3),
+        "cpu_seconds": round(loading_seconds + cpu_seconds, 3),
+        "own_cpu_seconds": None if has_paid_for_others else round(cpu_seconds, 3),
         "timed_out": result.timed_out,
         "used_process": leftovers.process_used.is_set(),
     }

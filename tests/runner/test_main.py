@@ -6,7 +6,7 @@ from tempfile import TemporaryDirectory
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.runner import durations, results
+from tests.runner import durations, limit, results
 from tests.runner.results import FAILED, PASSED, SKIPPED, Result
 from tests.runner.samples import BUSY_SECONDS, sample
 from tests.selection import slow
@@ -54,6 +54,17 @@ class ResultTests(SynchronousTestCase):
         self.assertGreater(busy, BUSY_SECONDS * 0.9)
         self.assertLess(later, BUSY_SECONDS * 0.9)
 
+    def test_only_the_first_user_of_a_library_or_a_shared_server_has_no_time_of_its_own(self):
+        expected = {
+            sample("first_import"): False,
+            sample("busy_shared_server"): False,
+            sample("running_shared_server"): True,
+            sample("pass"): True,
+        }
+        _, found = self.run_tests(*expected)
+        is_measured = {name: it.own_cpu_seconds is not None for name, it in found.items()}
+        self.assertEqual(is_measured, expected)
+
     def test_a_test_that_kills_its_worker_fails(self):
         code, found = self.run_tests("-j1", sample("crash"))
         self.assertNotEqual(code, 0)
@@ -62,6 +73,26 @@ class ResultTests(SynchronousTestCase):
     def test_a_run_that_ends_early_has_its_own_exit_code(self):
         code, _ = self.run_tests("--exitfirst", sample("timeout_once"), sample("pass"))
         self.assertEqual(code, 2)
+
+
+class LimitTests(SynchronousTestCase):
+    def report(self, **seconds):
+        return limit.report(
+            [Result(it, PASSED, cpu_seconds=9, own_cpu_seconds=seconds[it]) for it in seconds]
+        )
+
+    def test_nothing_is_printed_if_no_test_exceeds_the_limit_by_itself(self):
+        self.assertEqual(self.report(cheap=0.01, at_the_limit=0.3, first_import=None), [])
+
+    def test_tests_above_the_limit_are_named_with_the_most_expensive_first(self):
+        heading, *lines = self.report(above=0.31, cheap=0.01, far_above=2)
+        self.assertIn("above 0.3 CPU s", heading)
+        self.assertEqual(lines, ["  2.00  far_above", "  0.31  above"])
+
+    def test_only_five_tests_are_named_and_the_others_are_counted(self):
+        _, *lines, rest = self.report(a=1, b=2, c=3, d=4, e=5, f=6, g=7)
+        self.assertEqual([line.split()[1] for line in lines], list("gfedc"))
+        self.assertEqual(rest.strip(), "and 2 more")
 
 
 class OrderTests(SynchronousTestCase):

@@ -49,6 +49,10 @@ def share(*pids):
     process_used.set()
 
 
+def shared_count():
+    return len(_shared_pids)
+
+
 def shared_fixture(create):
     """Decorate a function that starts servers for all tests of a process.
 
