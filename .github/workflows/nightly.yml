@@ -21,6 +21,7 @@ jobs:
         run:
           - assignments
           - backups
+          - benchmarks
           - buckets
           - etcd-faults
           - events

@@ -1,1 +1,1 @@
-"""Tests of the benchmark."""
+"""Tests of the benchmarks' parts.  ``tox -e long -- benchmarks`` runs the whole programs."""

@@ -2,15 +2,12 @@
 
 from contextlib import redirect_stderr, redirect_stdout
 from io import StringIO
-from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from bench.cluster import ClusterFailed
 from bench.growth import __main__ as growth
 from bench.growth.rows import Row
-from contrib import ROOT
-from tests.selection import slow
 
 
 class VerdictTests(SynchronousTestCase):
@@ -45,15 +42,3 @@ class VerdictTests(SynchronousTestCase):
 
     def test_a_failed_scenario_is_reported(self):
         self.assertEqual(self.run_with(ClusterFailed("no node")), (1, "no node"))
-
-
-class TrialTests(SynchronousTestCase):
-    @slow
-    def test_only_the_selected_rows_are_reported_and_no_data_is_left(self):
-        directory = Path(self.mktemp())
-        directory.mkdir()
-        options = growth.parse_options(["keys:export", "keys:panels", f"--directory={directory}"])
-        rows = growth.run_trial(ROOT, "keys", 3, options)
-        self.assertEqual([each.name for each in rows], ["the dashboard's panels", "uring export"])
-        self.assertGreater(min(min(it.node_seconds, it.client_seconds) for it in rows), 0)
-        self.assertEqual(list(directory.iterdir()), [])

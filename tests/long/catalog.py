@@ -18,6 +18,7 @@ class Run(NamedTuple):
 RUNS = {
     "assignments": Run("assignments", "Serve changing items while workers are killed and paused"),
     "backups": Run("backups", "Restore a ring's files after kills, lost disks and power cuts"),
+    "benchmarks": Run("benchmarks", "Check that each benchmark's program works", "-j3"),
     "buckets": Run("backups.buckets", "Restore a ring's files from an S3 bucket that misbehaves"),
     "conformance": Run("conformance", "Run the scripts of etcd's Raft library; needs its checkout"),
     "etcd-faults": Run("etcd_faults", "Run recipes on three members of etcd under 2,000 faults"),

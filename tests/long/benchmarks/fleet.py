@@ -8,11 +8,9 @@ from bench.fleet import fleet
 from bench.uring import Uring
 from bench.workloads import Settings
 from contrib.disks import Folder
-from tests.selection import slow
 
 
 class FleetTests(SynchronousTestCase):
-    @slow
     def test_a_fleet_of_uring_clients_keeps_all_its_leases(self):
         directory = Path(self.mktemp()).absolute()
         directory.mkdir()

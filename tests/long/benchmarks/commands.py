@@ -11,7 +11,6 @@ from twisted.trial.unittest import SkipTest, TestCase
 
 from bench.routing.servers import find_nginx
 from contrib import ROOT, SOURCE
-from tests.selection import slow
 from tests.support.postgres import find_programs
 from tests.support.programs import find
 from tests.support.waiting import TEST_SECONDS
@@ -35,7 +34,6 @@ class RunTests(TestCase):
         self.assertEqual(list(directory.iterdir()), [])
         return output.decode(), errors.decode(), code
 
-    @slow
     async def test_run(self) -> None:
         """Puts, reads, a restart and the loss of the leader are measured, and no data is left."""
         workloads = ("put-1024", "put-4k", "get-64", "http-put-64", "restart", "failover")
@@ -46,7 +44,6 @@ class RunTests(TestCase):
         for workload in workloads:
             self.assertRegex(output, rf"\| {workload} \| [0-9.,]+ \|\n")
 
-    @slow
     async def test_another_interpreter_and_a_baseline_with_other_modules_are_compared(self) -> None:
         baseline = Path(self.mktemp()).absolute()
         shutil.copytree(SOURCE, baseline / "src", ignore=shutil.ignore_patterns("local_cluster"))
@@ -59,7 +56,6 @@ class RunTests(TestCase):
         self.assertIn("| uring / other Python |", output)
         self.assertRegex(output, r"other Python: Python 3\S+ \(sysconfig: .*PGO, .*LTO\)")
 
-    @slow
     async def test_clients(self) -> None:
         """Each class of the client is measured, with tasks and with several processes."""
         workloads = ("client-get-1", "client-put-64", "client-lock-8", "client-start")
@@ -71,7 +67,6 @@ class RunTests(TestCase):
         for workload in workloads:
             self.assertRegex(output, rf"\| {workload}( \| [0-9.,]+){{3}} \|")
 
-    @slow
     async def test_timers(self) -> None:
         """Each workload of timers is measured, also with APScheduler if it is installed."""
         has_peer = find_spec("apscheduler") and find_programs()
@@ -85,7 +80,6 @@ class RunTests(TestCase):
         for workload in workloads:
             self.assertRegex(output, rf"\| {workload}( \| [0-9.,]+){{{columns}}} \|\n")
 
-    @slow
     async def test_timers_are_compared_with_job_queues(self) -> None:
         if not (find_spec("pgqueuer") and find_spec("procrastinate") and find_programs()):
             raise SkipTest("the extra bench or PostgreSQL is not installed")
@@ -100,7 +94,6 @@ class RunTests(TestCase):
         self.assertIn("| one node / pgqueuer | one node / procrastinate |", output)
         self.assertNotIn("one node / replicated", output)
 
-    @slow
     async def test_jobs_are_compared_with_a_baseline(self) -> None:
         if not (find_spec("pgqueuer") and find_spec("psycopg") and find_programs()):
             raise SkipTest("the extra bench or PostgreSQL is not installed")
@@ -115,7 +108,6 @@ class RunTests(TestCase):
         for workload in ("queue", "queue-50", "cpu", "full", "workers", "outbox"):
             self.assertRegex(output, rf"\| timers-{workload}( \| [0-9.,]+){{2}} \|")
 
-    @slow
     async def test_limits_for_each_tenant_are_measured(self) -> None:
         output, errors, code = await self.bench(
             "tenants", "--rounds=1", "--seconds=0.2", "--keys=1000"
@@ -136,7 +128,6 @@ class RunTests(TestCase):
         for workload in ("shared", "newcomer", "quota"):
             self.assertRegex(output, rf"\| timers-{workload} \| [0-9.,]+ \|\n")
 
-    @slow
     async def test_a_rings_moves_are_measured(self) -> None:
         output, errors, code = await self.bench(
             "ring-move", "ring-memory", "--no-redis", "--no-valkey", "--rounds=1", "--keys=256"
@@ -145,7 +136,6 @@ class RunTests(TestCase):
         for workload in ("move", "memory"):
             self.assertRegex(output, rf"\| ring-{workload}( \| [0-9.,]+){{3}} \|\n")
 
-    @slow
     async def test_a_backup_in_a_bucket_is_measured(self) -> None:
         find("weed")
         output, errors, code = await self.bench("ring-bucket", "--rounds=1", "--keys=100")
@@ -153,7 +143,6 @@ class RunTests(TestCase):
         for title in ("first round, in seconds", "and a stop", "an idle worker's round"):
             self.assertRegex(output, rf"{title}(.*\n){{4}}\| ring-bucket \| [0-9.,]+ \|")
 
-    @slow
     async def test_loading_from_a_bucket_is_compared_with_rclone(self) -> None:
         find("weed")
         find("rclone")
@@ -163,7 +152,6 @@ class RunTests(TestCase):
             title = f"Time of a {command}, compared with rclone copy"
             self.assertRegex(output, rf"{title}(.*\n){{4}}\| ring-bucket-load \| [0-9.,]+ \|")
 
-    @slow
     async def test_routing_is_compared_with_uvicorn_and_nginx(self) -> None:
         if find_nginx() is None:
             raise SkipTest("nginx is not installed")
@@ -172,7 +160,6 @@ class RunTests(TestCase):
         self.assertIn("CPU time for a forwarded request, compared with one through nginx", output)
         self.assertRegex(output, r"\| routing-websocket \| [0-9.,]+ \|\n")
 
-    @slow
     async def test_a_routers_growth_is_measured(self) -> None:
         workloads = ("growth-forwarded", "growth-threads")
         output, errors, code = await self.bench(
@@ -184,20 +171,17 @@ class RunTests(TestCase):
             self.assertRegex(output, rf"{event} at ten times the size(.*\n){{4}}{rows}")
         self.assertRegex(output, r"File descriptors(.*\n){4}\| growth-memory \| (2\.[5-9]|3)")
 
-    @slow
     async def test_a_missing_valkey_is_explained(self) -> None:
         _, errors, code = await self.bench("ring-move", "--no-redis", "--valkey=./missing")
         self.assertEqual(code, 2)
         self.assertIn("or use --no-valkey", errors)
 
-    @slow
     async def test_second_snapshot(self) -> None:
         """A second round would fail after the first one has taken minutes."""
         _, errors, code = await self.bench("snapshot")
         self.assertEqual(code, 2)
         self.assertIn("needs --rounds 1", errors)
 
-    @slow
     async def test_unknown(self) -> None:
         """An unknown workload is refused, and the known ones are named."""
         _, errors, code = await self.bench("put-2")

@@ -5,13 +5,11 @@ import os
 from twisted.trial.unittest import SynchronousTestCase
 
 from bench.ring.relay import Requests, running_relay
-from tests.selection import slow
 from tests.support.buckets.endpoints import Endpoint
 from tests.support.buckets.servers import shared_moto
 
 
 class RelayTests(SynchronousTestCase):
-    @slow
     def test_objects_pass_unchanged_and_listings_count_as_puts(self) -> None:
         moto = shared_moto()
         url = f"s3://{moto.create_bucket()}"

@@ -3,11 +3,9 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from bench.timers.queues import replicated_postgres
-from tests.selection import slow
 
 
 class ReplicatedPostgresTests(SynchronousTestCase):
-    @slow
     def test_a_commit_waits_until_one_of_two_standbys_has_synced_it(self) -> None:
         with replicated_postgres() as servers:
             primary = servers[0]
