@@ -3,8 +3,6 @@
 The backup's code imports this package, so this package cannot import it in turn.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Protocol
 

@@ -1,7 +1,5 @@
 """A local copy of a ring's state, which all users of the ring in one client share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import copy
 from typing import TYPE_CHECKING
@@ -62,8 +60,8 @@ class RingFollower:
         self._calls = RingCalls(context, name)
         self._read_at = 0
         self._wanted = 0
-        """Reads are numbered as they start.  The follower keeps reading until it reaches this
-        one."""
+        """The sequence number of the last read that is needed.  Reads go on until it has
+        started."""
         self._started = 0
         self._finished = 0
         self._error: UringError | None = None
@@ -96,7 +94,7 @@ class RingFollower:
         await self.changed.until(lambda: self.state is not state or self._is_closed, timeout)
 
     async def until(self, holds: Callable[[RingState], object], timeout: float | None) -> bool:
-        """Wait until ``holds(state)``.  Meanwhile, even announcements of progress cause a read."""
+        """Wait until ``holds(state)`` is true.  Return False if ``timeout`` seconds pass first."""
         self._progress_waiters += 1
         try:
             await self.read()
@@ -181,7 +179,7 @@ class RingFollower:
                     await self._pause()
 
     async def _matters(self, change: Change) -> bool:
-        """Return whether a change needs a read.  Mere progress needs one only for :meth:`until`."""
+        """Return whether to reread the ring.  Announced progress counts only during ``until``."""
         is_progress = change.event.get("Changed", {}).get("is_progress")
         if is_progress and not self._progress_waiters:
             return False

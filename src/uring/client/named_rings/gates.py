@@ -54,7 +54,7 @@ class Gates:
     # -- in any thread -----------------------------------------------------------------------------
 
     def admitting(self, vnode: int, is_urgent: bool) -> Ownership | None:
-        """Return the ownership under which a block could enter now."""
+        """Return the vnode's :class:`Ownership` if a block could enter now, or else None."""
         ownership = self._open.get(vnode)
         if ownership is None and is_urgent:
             ownership = self._draining.get(vnode)
@@ -112,7 +112,7 @@ class Gates:
             del self._open[vnode]
 
     def reopen(self, vnode: int) -> None:
-        """Stop draining, unless the gate has closed."""
+        """Make a draining gate admit blocks again.  A closed gate stays closed."""
         if vnode in self._draining:
             self._open[vnode] = self._draining[vnode]
             del self._draining[vnode]
@@ -159,13 +159,13 @@ class DrainPolicy(Protocol):
         """Return whether to send the vnode alone, because its drain would hold up a batch."""
 
     def is_postponed(self, number: int) -> bool:
-        """Return whether a drain would do harm now, or would fail again."""
+        """Return whether to delay the vnode's drain, because it would fail or disturb clients."""
 
     def patience(self, number: int) -> float:
         """Return how long the vnode's drain may take."""
 
     def draining(self, numbers: Sequence[int]) -> AbstractContextManager[None]:
-        """Return a context manager to wrap a drain in.  It may abort one by reopening the gate."""
+        """Return a context manager that spans a drain, and may abort it by reopening the gates."""
 
     def forget(self, number: int) -> None: ...
 

@@ -125,7 +125,7 @@ class IncomingTransfer:
         return "the vnode is still in use" if method is None else f"{method} has not returned"
 
     def _abort_if_pointless(self) -> None:
-        """Abort once the sender can no longer commit, so that a silent one blocks no vnode."""
+        """Abort if the sender can no longer commit, so that a silent sender blocks no vnode."""
         state = self._session.state
         may_commit = all(self._parties.may_commit(state, *it) for it in self._generations.items())
         if not (self._session.is_active and may_commit):

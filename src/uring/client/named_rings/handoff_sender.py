@@ -30,9 +30,9 @@ from uring.errors import UringError
 CLOSED_SECONDS = 0.2
 """How long sending a batch should take.  Requests for its vnodes wait meanwhile."""
 CLOSED_SECONDS_MAX = 1.0
-"""The limit to which that time is raised if commits are slow."""
+"""Slow commits call for larger batches, but sending one should still take at most this long."""
 OVERRUN_MAX = 2
-"""A batch leaves its remaining vnodes to the next one after this many times its planned time."""
+"""Once a batch has taken this many times as long as planned, its unsent vnodes are postponed."""
 GROWTH_MAX = 16
 """The batch size grows to at most this many times the number of vnodes that were just sent."""
 STALL_SECONDS = 8.0
@@ -55,8 +55,8 @@ def create_drain_policy(resources: Resources) -> DrainPolicy:
 class Handoffs:
     """Sends vnodes in batches, which share their disk syncs and their requests to the cluster.
 
-    A vnode that has failed is retried alone, and only when no other one is ready.  If a whole
-    transfer has failed, that applies to all vnodes for its target, until a transfer succeeds.
+    A vnode that has failed is retried alone, and only when no other vnode is ready.  After a whole
+    transfer has failed, all vnodes for its target are treated like that, until a transfer succeeds.
     """
 
     def __init__(self, resources: Resources) -> None:
@@ -67,7 +67,7 @@ class Handoffs:
         self._restarts = Restarts()
         self._outgoing: dict[int, None] = {}
         self._transfers: dict[Transfer, str] = {}
-        """The target of each running transfer."""
+        """The running transfers, each with the name of its target."""
         self._active: set[Transfer] = set()
         """The transfers that count towards ``parallel``, the limit on simultaneous transfers."""
         self._drained = 0
@@ -111,7 +111,7 @@ class Handoffs:
             resources.vnode_tasks.start(batch, partial(self._run, session, transfer, target, batch))
 
     def _withdraw_reports_of_dead_targets(self, state: RingState) -> None:
-        """Stop reporting failed transfers to dead workers, which would bury the nodes' report."""
+        """Stop reporting failed transfers to dead workers.  The cluster reports the cause."""
         for work in self._retries.failed():
             target = state.names.get(state.vnodes[work].target) if isinstance(work, int) else work
             if target not in state.processes:
@@ -154,7 +154,7 @@ class Handoffs:
         return self._retries.is_due(number) and not self._drains.is_postponed(number)
 
     def _is_reachable(self, target: str) -> bool:
-        """Return whether a transfer to ``target`` may start.  A failing one gets one at a time."""
+        """Return whether a transfer to ``target`` may start.  After a failure, only one may run."""
         if not self._retries.has_failed(target):
             return True
         return self._retries.is_due(target) and target not in self._transfers.values()
@@ -279,7 +279,7 @@ class Handoffs:
         return has_slot
 
     def _put_last(self, number: int) -> None:
-        """Let the other retries go first."""
+        """Move a vnode to the end of the queue of those that wait to be sent."""
         if number in self._outgoing:
             self._outgoing[number] = self._outgoing.pop(number)
 
@@ -405,8 +405,8 @@ class Transfer:
     async def send(self, time_limit: float) -> list[int]:
         """Send the drained vnodes, and return those that the target has stored durably.
 
-        Vnodes can be far larger than those before them.  So after ``time_limit`` seconds, the rest
-        is left for a later transfer, before the requests that wait for this one time out.
+        Requests for all of them wait meanwhile.  So that those do not time out, the vnodes that are
+        not begun within ``time_limit`` seconds are left for a later transfer.
         """
         seconds = self._resources.runtime.seconds
         channel = self._channel
@@ -482,7 +482,8 @@ LONG_SECONDS = 8.0
 send it before the waiting requests time out, after ten seconds."""
 SHORT_SECONDS = 3.0
 LONG_INTERVAL_SECONDS = 60.0
-"""After a wait of LONG_SECONDS has failed, the vnode waits only SHORT_SECONDS for this long."""
+"""If writes to a vnode's files have not stopped within LONG_SECONDS, further attempts to send it
+wait only SHORT_SECONDS for them, until this much time has passed."""
 SERVED_FACTOR = 3
 
 
@@ -497,7 +498,7 @@ class Restarts:
         return closed_at + LONG_SECONDS
 
     def fail(self, number: int, closed_at: float, now: float) -> float:
-        """Note that the writes have not stopped.  Return how long to serve before trying again."""
+        """Note that a vnode's files stayed in use.  Return how long to serve it before a retry."""
         if now >= closed_at + LONG_SECONDS:
             self._long_wait_at[number] = now
         return SERVED_FACTOR * (now - closed_at)

@@ -4,8 +4,6 @@
 :class:`Session` lasts as long as one lease.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Protocol
@@ -41,7 +39,7 @@ class Session:
     secret: bytes
     slot: int
     state: RingState
-    """The newest state that has this session's lease."""
+    """The newest state of the ring in which this worker still had this session's lease."""
     _follower: RingFollower
     is_active: bool = field(default=True, init=False)
     _observers: list[Callable[[], None]] = field(factory=list, init=False)
@@ -141,10 +139,10 @@ class VnodeHooks(Protocol):
     """Publishes the worker's status report, to which the router and the backup both contribute."""
 
     def create_drain_policy(self, resources: Resources) -> DrainPolicy:
-        """Return a policy that drains a vnode by ending the router's keys, each of them a block."""
+        """Return a policy that drains a vnode by making the router's keys exit their blocks."""
 
     def lose(self, vnode: int) -> None:
-        """Interrupt the requests, because this worker has lost the vnode."""
+        """Interrupt the router's requests for a vnode that this worker has lost."""
 
 
 class Resources(LocalVnodes):
@@ -178,10 +176,11 @@ class Resources(LocalVnodes):
             self.reports = hooks.reports
             self.gates.on_revoke = hooks.lose
         self.may_send = True
-        """False while this disk may be an outdated snapshot, which a receiver could not detect."""
+        """Whether handoffs may start.  False while this disk may be an outdated snapshot, because a
+        receiver could not detect that its data is old."""
         self.may_send_to: Callable[[int], bool] = lambda lease: True
-        """Whether the worker with this lease may get vnodes.  If this one has a backup, it must
-        too."""
+        """Returns whether vnodes may be sent to the worker with this lease.  A worker with a backup
+        sends only to workers that use the same one."""
 
     def problems(self, text: str, topic: Topic = "") -> ProblemGroup:
         """Return a group for problems that show in ``uring doctor``, but fail no health check."""

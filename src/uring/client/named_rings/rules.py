@@ -48,7 +48,7 @@ class Action(Enum):
 
 
 class Situation(NamedTuple):
-    """Everything that a worker knows about one vnode.  ``slot`` is its number in the ring."""
+    """Everything that a worker knows about one vnode.  ``slot`` is the worker's own number."""
 
     vnode: Vnode
     slot: int
@@ -58,7 +58,7 @@ class Situation(NamedTuple):
     is_waiting: bool = False
     """Whether workers of a previous cluster may still be serving, under leases yet to expire."""
     may_be_committed: bool = False
-    """Whether this worker has received the vnode, and both it and the sender keep their leases."""
+    """Whether the vnode was received, and the leases of its sender and receiver are still valid."""
 
     @property
     def is_owner(self) -> bool:
@@ -173,7 +173,7 @@ def awaits_commit(situation: Situation) -> bool:
 
 
 def may_hand_over(vnode: Vnode) -> bool:
-    """Return whether the vnode's last handoff is confirmed, and the target has no copy to keep."""
+    """Return whether the last handoff is confirmed, and any copy on the target is spare."""
     return not any(
         each.status == "pending" or (each.slot == vnode.target and each.status != "spare")
         for each in vnode.copies
@@ -198,7 +198,7 @@ def begun_state(situation: Situation) -> CopyState:
 
 
 def held_state(situation: Situation) -> CopyState:
-    """Return the "held" state to store before serving.  It keeps the incoming transfer's ID."""
+    """Return the "held" state to store before serving, with the ID of the data's transfer."""
     copy_state = situation.copy_state
     generation = situation.vnode.generation
     if situation.is_usable and copy_state.kind != "sent" and copy_state.transfer:
@@ -254,10 +254,10 @@ def has_remains(situation: Situation) -> bool:
 
 
 def loaded_state(situation: Situation) -> CopyState:
-    """Return the copy state to store once an order's files are in place, before its commit.
+    """Return the copy state to store between an order's swap and its commit.
 
-    The commit starts the next generation, and an owner may serve a copy from the previous one.  So
-    this state has the order's generation, and becomes servable exactly when the commit succeeds.
+    An owner may serve a copy from the previous generation, and the commit starts a new one.  So
+    this state has the generation before the commit, and becomes servable only if that succeeds.
     """
     generation = situation.vnode.generation
     if situation.vnode.is_only_in_backup:
@@ -268,9 +268,9 @@ def loaded_state(situation: Situation) -> CopyState:
 
 
 def may_drain(before: Vnode, vnode: Vnode) -> bool:
-    """Return whether the vnode's only change is an order to roll back some of its files.
+    """Return whether open blocks may finish, although the vnode has changed since ``before``.
 
-    The other files stay, so open blocks may finish their writes instead of failing immediately.
+    They may if the only change is an order to roll back some files, because the other files stay.
     """
     is_next = (vnode.owner, vnode.generation) == (before.owner, before.generation + ORDER_STEP)
     return is_next and vnode.order is not None and bool(vnode.order.files)

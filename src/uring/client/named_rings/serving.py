@@ -117,8 +117,8 @@ class Admission:
     def _may_be_outdated(self, vnode: int, refusal: UringError) -> bool:
         """Return whether to read the ring again before raising ``refusal``.
 
-        A redirect to an outdated owner is harmless, because that redirects again.  But if it has
-        just sent the vnode here, it would redirect back.
+        Naming a previous owner in NotOwner is normally harmless, because it redirects the request.
+        But if that worker has just sent the vnode here, the request would come straight back.
         """
         if isinstance(refusal, NotOwner):
             return self._resources.stored_state.copy_states[vnode].kind == "received"

@@ -31,8 +31,7 @@ from uring.utils.runtime.thread_pool import ReusedThreads
 class Load(NamedTuple):
     vnode: int
     token: int
-    """The vnode's token.  It tells this order from an identical earlier one, whose download may be
-    outdated."""
+    """The vnode's token, which keeps a download for an earlier, equal order from being reused."""
     order: Order
 
 
@@ -208,7 +207,7 @@ class Binding(NamedTuple):
     """Whether the directory says that the storage has vnodes which must not be lost."""
     link: StorageLink
     instance: str = ""
-    """The directory's ID, if its storage is known to have recorded that."""
+    """The directory's ID if the storage's root is known to have recorded it, or else ""."""
 
 
 class Storage:
@@ -240,7 +239,7 @@ class Storage:
         return self._start("load", vnode, partial(self._storage.load, vnode, piece), on_end)
 
     def finish_loading(self, vnode: int, on_end: Callable[[], None]) -> Task[None]:
-        """Run the steps that the storage has left for after the vnode's last piece."""
+        """Run the storage's ``last_steps`` for a vnode, once its last piece has been loaded."""
         steps = self.link.last_steps.pop(vnode)
 
         def finish() -> None:

@@ -119,7 +119,10 @@ REVIEW_SECONDS = 1.0
 
 
 def report_missing_backup(resources: Resources, membership: Membership) -> Task[None] | None:
-    """Report that the worker has no backup.  Without a router, return a task to publish it."""
+    """Add to the worker's status report that it has no backup.
+
+    Return a task that publishes the report, or None if a router publishes it already.
+    """
     resources.reports.note_missing_backup()
     if resources.hooks is not None:
         return None

@@ -36,10 +36,10 @@ class JoinIds(msgspec.Struct, frozen=True, omit_defaults=True):
     """The random IDs of a directory's joins, by which a ring recognizes an outdated copy of it."""
 
     count: int = 0
-    """How many joins the ring had recorded for this directory at its last answered one, or 0."""
+    """The ring's count of this directory's joins, as of the last reply to a join, or 0."""
     answered: str = ""
     attempts: tuple[tuple[str, int], ...] = ()
-    """The ID and the lease of each later, unanswered join.  The cluster may have recorded any."""
+    """The ID and lease of each join sent since the last reply.  Any may have taken effect."""
 
     @property
     def current(self) -> JoinAttempt:
@@ -49,9 +49,9 @@ class JoinIds(msgspec.Struct, frozen=True, omit_defaults=True):
         return replace(self, attempts=(*self.attempts, (attempt, lease)))
 
     def without(self, ended: Collection[int], recorded: str) -> JoinIds:
-        """Forget the attempts that the cluster has not recorded, and whose leases have ended.
+        """Drop the unanswered joins whose leases have ``ended``, except the ID ``recorded``.
 
-        The first one stays, because an operator may accept the directory by that ID.
+        The oldest also stays, because an operator uses its ID to accept a refused directory.
         """
         later = (it for it in self.attempts[1:] if it[1] not in ended or it[0] == recorded)
         return replace(self, attempts=(*self.attempts[:1], *later))
@@ -109,7 +109,7 @@ class StoredState:
     async def open(self, stop_seconds: float = 0.0) -> None:
         """Lock and read the directory.  Raises Conflict if this worker must not use it.
 
-        ``stop_seconds`` prolongs the wait for the previous process.
+        If an exiting process still has the lock, wait up to LOCK_SECONDS plus ``stop_seconds``.
         """
         if self._path is not None:
             content = await self._lock_soon(self._path, LOCK_SECONDS + stop_seconds)

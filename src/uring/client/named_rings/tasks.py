@@ -96,7 +96,7 @@ class Retries:
         return min(times, default=math.inf)
 
     def fail(self, work: Hashable, text: str, is_certain: bool = False, pause: float = 0.0) -> None:
-        """Note a failure.  ``pause`` is added to the usual delay."""
+        """Note a failure, and add ``pause`` to the backoff.  With ``is_certain``, report it now."""
         if not self._note_failure(work, text, is_certain, pause):
             self._log_retry(text)
 

@@ -1,7 +1,5 @@
 """A worker of a named ring."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import (
     AbstractAsyncContextManager,
@@ -49,10 +47,11 @@ if TYPE_CHECKING:
 BLOCKS_SECONDS = 1.0
 """How long an exiting worker lets its open blocks finish, and then its storage's calls."""
 LAST_ROUND_SECONDS = 3.0
-"""How long an exiting worker may spend on a last backup.  It comes out of the time for revoking the
-lease."""
+"""How long an exiting worker may spend on a last backup.  Whatever that takes is deducted from the
+time for revoking the lease."""
 BUCKET_SECONDS = 5.0
-"""Extra time for a last backup to a bucket.  Its interval is longer, so more changes are due."""
+"""Extra time for an exiting worker's last backup, if that goes to a bucket.  Backups to a bucket
+are less frequent, so each has more changes to upload."""
 
 
 def vnode_of(key: str | None, vnode: int | None, size: int) -> int:

@@ -18,8 +18,8 @@ WAIT_SHARE = 0.9
 """The share of a request's remaining time for which its key may wait for an eviction.  The rest
 lets the request fail as "full", instead of timing out."""
 SCAN_PAUSE_SECONDS = 20e-6
-"""The pause between two scans for keys to evict, multiplied by the number of keys.  It limits scans
-to a few percent of the CPU during a flood of requests."""
+"""After a scan for keys to evict, the next one waits this long for each key in the worker.  That
+limits scans to a few percent of the CPU during a flood of requests."""
 
 
 class Capacity:
@@ -32,8 +32,8 @@ class Capacity:
         self.keys: dict[LiveKey, None] = {}
         """The keys that count towards ``max_keys``, oldest first."""
         self.has_leaving_keys = False
-        """Whether a key was ending at the last scan or eviction, so that there will soon be
-        room."""
+        """Whether a place will soon be free, because the last scan or eviction left a key
+        ending."""
         self._shared = shared
         self._runtime = shared.runtime
         self._min_idle = min_idle
@@ -131,7 +131,7 @@ class Capacity:
         return waiting_since + STALLED_SECONDS <= now
 
     def _rank(self, live: LiveKey) -> tuple[float, ...]:
-        """Order keys for eviction: idle before stalled, unless nothing saves idle keys' state."""
+        """Return a sort key for eviction.  Idle keys go first, or last with ``keeps_idle_keys``."""
         if self._shared.options.keeps_idle_keys:
             return live.is_idle, live.is_wanted, live.idle_since
         return not live.is_idle, live.idle_since

@@ -11,8 +11,7 @@ from typing import NamedTuple
 PLENTY = 10_000
 """More descriptors than a process is expected to open in one second."""
 FILES_PER_REUSE = 100
-"""Near the limit, a count is reused once for every this many descriptors that are open, or that are
-free if those are fewer."""
+"""A slow count of the open descriptors is reused ``min(open, free) // FILES_PER_REUSE`` times."""
 _UNLIMITED = 1 << 20
 
 

@@ -18,8 +18,8 @@ ANNOUNCING_SECONDS = 1.0
 """How long a worker waits after announcing its drain before it leaves its listening sockets to a
 successor.  Workers that were signalled together look like each other's successors until then."""
 UNATTENDED_SECONDS = 2.0
-"""A drain ends early if no other worker has accepted on the server's sockets for this long.  A
-successor that is only rejoining causes a shorter gap."""
+"""After its server has left the listening sockets to a successor, a drain ends early if nobody
+accepts on them for this long.  A successor that is only rejoining causes a shorter gap."""
 SETTLE_SECONDS = 1.0
 """How long a server that has stopped listening waits for the last connections to send their
 requests.  A stopping uvicorn would reset them."""
@@ -34,7 +34,7 @@ class DrainStatus:
     successor_timeout: float
     is_stopping: bool
     is_idle: bool
-    """Whether no key or session has been in use for as long as the option ``idle`` says."""
+    """Whether all keys or sessions have been unused for at least the option ``idle``'s seconds."""
     is_announced: bool
     """Whether the cluster lists the worker as draining."""
     has_successor: bool

@@ -30,7 +30,7 @@ POLL_SECONDS = 0.1
 """How often the uses of an ending key are checked.  They change their kind without notification."""
 GRACE_SECONDS = 2.0
 LASTING_SECONDS = 1.0
-"""A call that has run this long counts as slow, so new requests no longer wait for it to finish."""
+"""A call that has run this long is *slow*: its ending key serves new requests meanwhile."""
 LAST_SECONDS = 5.0
 """For this long before its deadline, a stopping worker admits nothing, so that requests finish."""
 CANCELLED_SECONDS = 1.0
@@ -63,8 +63,8 @@ class Phase(Enum):
     SERVING = auto()
     """A task or a slow call delays the key's end anyway, so new requests are still served."""
     PAUSED = auto()
-    """All calls have just begun, so new requests wait for the key to end.  If a call turns out to
-    be slow, the key serves again."""
+    """The running calls are recent, and should finish soon, so new requests wait for the key to
+    end.  If a call turns out to be slow, the key serves again."""
     CLOSED = auto()
     """Nothing is left that is worth waiting for.  New requests wait, and listeners are
     interrupted."""
@@ -77,7 +77,7 @@ def _lasting_since(now: float, options: KeyOptions) -> float:
 def phase(
     uses: Iterable[Use], listeners: frozenset[UseKind], now: float, options: KeyOptions
 ) -> Phase:
-    """Return the phase for keys with these uses, provided that their deadline has not come."""
+    """Return how ending keys with these uses treat new requests, until time runs out."""
     lasting_since = _lasting_since(now, options)
     overdue_since = now - grace(options) - CANCELLED_SECONDS
     found = Phase.CLOSED
@@ -97,8 +97,7 @@ def serves_after_release(
 ) -> bool:
     """Return whether a key still admits requests after the application has released it.
 
-    They normally wait for the next ownership, but not if a listener, a task or a slow call delays
-    it.
+    It does while a listener, a task or a slow call delays its end.  Otherwise, new requests wait.
     """
     lasting_since = _lasting_since(now, options)
     return any(
@@ -140,13 +139,13 @@ class Stop:
     def give_up_at(self, abandoned_at: float) -> float:
         """Return when the worker stops waiting for lifespans to exit, and lets its lease expire.
 
-        They get ``timeout`` from when the uses were really abandoned, which a blocked loop can
-        delay.
+        That is ``timeout`` after the uses were abandoned, even if a blocked event loop delayed
+        that.
         """
         return max(self.abandon_at, abandoned_at) + self.options.timeout
 
     def deadline_of(self, began: float) -> float:
-        """Return when to interrupt a client's call.  Each gets at least ``shutdown_timeout``."""
+        """Return when a stop interrupts a call.  It may run for ``shutdown_timeout`` at least."""
         return max(self.interrupt_at, began + self.options.shutdown_timeout)
 
 
@@ -181,11 +180,11 @@ class Outcome(Enum):
     MOVED = auto()
     """The keys have ended.  The vnode's transfer can still fail."""
     WITHDRAWN = auto()
-    """A call has turned out to be slow, so the keys serve again, and the move waits for it."""
+    """The attempt was called off because of a slow call or a task.  The keys serve meanwhile."""
     FAILED = auto()
     """A use or a lifespan has not ended in time, or a lifespan's exit has raised."""
     CUT_SHORT = auto()
-    """The vnode's transfer has stopped waiting, because it has failed, or has others to send."""
+    """The vnode's handoff did not wait for the keys to end: it failed, or went on without them."""
 
 
 @define
@@ -204,8 +203,7 @@ class Move:
     _retries: int = 0
     _retry_at: float = -math.inf
     _stragglers: frozenset[Use] = frozenset()
-    """The uses that outlasted the last attempt.  No new one starts while they would defeat it
-    too."""
+    """The uses that made the last attempt fail.  The next attempt waits while they would again."""
 
     def is_postponed(self, uses: Collection[Use], now: float) -> bool:
         """Return whether it is too early for another attempt, given the keys' uses."""
@@ -216,7 +214,7 @@ class Move:
         return self.phase(uses, now) is Phase.SERVING
 
     def phase(self, uses: Iterable[Use], now: float) -> Phase:
-        """Return the keys' phase.  After serving for ``shutdown_timeout``, it is always CLOSED."""
+        """Return the keys' phase.  Uses can keep it from CLOSED for only ``shutdown_timeout``."""
         current = phase(uses, LISTENERS, now, self.options)
         if current is Phase.SERVING:
             self._wait_until = min(self._wait_until, now + self.options.shutdown_timeout)
@@ -241,7 +239,7 @@ class Move:
 
 
 def has_listeners(uses: Iterable[Use]) -> bool:
-    """Return whether an attempt would interrupt a socket, a stream or a task."""
+    """Return whether any use is a socket, a stream or a task, which a move would interrupt."""
     return any(use.kind not in ("read", "request", "background") for use in uses)
 
 

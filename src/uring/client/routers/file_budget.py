@@ -14,17 +14,16 @@ from uring.client.routers.descriptors import PLENTY, Usage
 from uring.utils.runtime.base import Cancellable, Condition, Runtime
 
 RESERVE = 1 / 3
-"""The share of the limit that idle keys must leave free, for connections and for new keys."""
+"""The share of the descriptor limit that idle keys must leave for connections and new keys."""
 HARMLESS = 1 / 4
 """No idle key is ended while less than this share of the limit on descriptors is in use."""
 FIRST_ESTIMATE = 3
 """The descriptors per key that are assumed at first.  A SQLite database in WAL mode has this
 many."""
 DECAY = 0.9
-"""With each count, the estimate of descriptors per key falls to no less than this share of
-itself."""
+"""Each count can lower the estimated descriptors per key by at most this factor."""
 MARGIN = 2
-"""A key starts once this many times the average key's descriptors are free."""
+"""A key starts only when the free descriptors would suffice for this many average keys."""
 OPENING_SECONDS = 0.25
 """How long a new key's first requests are expected to open further files."""
 REVIEW_SECONDS = 0.25

@@ -1,7 +1,5 @@
 """The keys of one worker.  Each has one *operation*, a task that claims, serves and releases it."""
 
-from __future__ import annotations
-
 import contextvars
 import math
 from collections.abc import Awaitable, Callable
@@ -20,7 +18,7 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 PREVIOUS_OWNERSHIP_SECONDS = 1.0
-"""How long a request waits for a lost ownership to end, before it tries another worker."""
+"""After a key's lease is lost, how long requests wait for it to end before they go elsewhere."""
 STOPPING_SECONDS = 0.5
 """How long a request waits for a key that a stop has closed, before its entry tries again."""
 
@@ -53,7 +51,7 @@ class KeyTable:
     async def acquire(
         self, key: str, use: Use, operation: Operation, deadline: float
     ) -> LiveKey | Refusal:
-        """Add ``use`` to ``key`` once that is live.  If no task runs it, start ``operation``."""
+        """Add ``use`` to ``key`` once it is live.  Run ``operation`` for a key not in the table."""
         while True:
             live = self.keys.get(key)
             is_new = live is None
@@ -112,7 +110,7 @@ class KeyTable:
 
     @property
     def is_idle(self) -> bool:
-        """Whether no key has been in use for as long as the option ``idle`` says."""
+        """Whether all keys have been unused for at least the option ``idle``'s seconds."""
         unused_since = self._runtime.seconds() - self.shared.options.idle
         return all(
             live.is_idle and live.idle_since <= unused_since

@@ -3,8 +3,6 @@
 The cluster's list of workers is only a hint.  A process without a lease still has its sessions.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
@@ -38,7 +36,7 @@ class Process:
     is_stopping: bool = False
     """Whether the process is stopping or draining, so that it should get no new sessions."""
     read_at: float = -math.inf
-    """When a direct read of the list found this process.  It is reset once the watch has it too."""
+    """When a read of the cluster's list found this process, or -inf once the watch has seen it."""
     probe: Task[None] | None = None
 
 

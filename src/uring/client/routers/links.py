@@ -96,7 +96,7 @@ class Goodbye(_Frame):
 
 
 class Ping(_Frame):
-    """Checks that a worker responds.  It sends the frame back, if no exchange is running."""
+    """Checks that a worker responds.  The worker echoes it if the connection has no request."""
 
 
 Frame = Request | Refusal | Event | Wanted | Ended | Goodbye | Ping
@@ -195,7 +195,6 @@ class Link:
             self.wake()
 
     def take(self) -> Frame | None:
-        """Return the next queued frame, if there is one."""
         if not self._frames:
             return None
         frame, size = self._frames.popleft()
@@ -279,7 +278,7 @@ class Link:
             self.abort()
 
     def _check_answers(self) -> None:
-        """Abort if packets go unacknowledged.  A firewall can drop just this one connection."""
+        """Abort if sent packets stay unacknowledged, as when a firewall drops the connection."""
         if self._stream.unanswered_seconds() >= self._patience:
             self.abort()
         else:

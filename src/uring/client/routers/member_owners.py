@@ -1,7 +1,5 @@
 """The base class of the ``Owners`` of ``Router`` and ``SessionRouter``, which need no ring."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Registers a router's worker in the cluster, and follows the other workers."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Awaitable, Callable, Iterable
@@ -116,7 +114,7 @@ class Membership(Session):
 
     @property
     def has_joined_before(self) -> bool:
-        """Whether the worker has joined once and is not refused, so no lease means an outage."""
+        """Whether the worker has joined at least once, and nothing forbids it to join again."""
         return self._has_registered and not self.obstacle
 
     @property
@@ -131,9 +129,9 @@ class Membership(Session):
 
     @property
     def defers_to_successors(self) -> bool:
-        """Whether this worker is draining, and another one can take new keys or sessions.
+        """Whether this worker is draining, and has a successor to leave new keys or sessions to.
 
-        Until then, it takes them itself: gunicorn signals old workers before new ones have started.
+        It may have none yet, because gunicorn signals the old workers before new ones have started.
         """
         return self.record.is_draining and bool(self.successors)
 

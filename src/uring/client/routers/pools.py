@@ -1,7 +1,5 @@
 """An entry's connections to the other workers, and whether those respond."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from contextlib import suppress
@@ -75,8 +73,7 @@ class Pool:
         self._handshakes = asyncio.Semaphore(HANDSHAKES_MAX)
         self._has_ended = False
         self._is_doubted = False
-        """Whether a request has timed out while connecting, so that the next check pings the
-        worker."""
+        """Whether a request has timed out while connecting.  If so, the worker is pinged soon."""
         self._monitor: Cancellable = self._runtime.spawn(self._keep_checking())
 
     def take_idle(self) -> Link | None:

@@ -1,7 +1,5 @@
 """Finds owners for ``Router``: each key has a record, which is attached to its owner's lease."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from contextlib import suppress
@@ -52,7 +50,7 @@ class _Claim(Use):
 
 
 class RecordedOwners(MemberOwners):
-    """One worker of a router; see :class:`uring.client.routers.owners.Owners`."""
+    """The :class:`Owners` of a ``Router``."""
 
     _records: Records
     _search: Search
@@ -108,7 +106,7 @@ class RecordedOwners(MemberOwners):
         self._sweeping = context.runtime.spawn(self._records.keep_sweeping())
 
     async def _read_workers(self) -> list[Worker]:
-        """Return the registered workers, or [] during an outage.  Joining checks them again."""
+        """Return the registered workers, or [] if the cluster does not respond."""
         reading = self._context.lease_calls(self._ttl).page(workers_prefix(self._name))
         with suppress(UringError, TimeoutError):
             page = await self._context.runtime.timeout(CONTACT_SECONDS, reading)

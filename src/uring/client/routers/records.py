@@ -11,8 +11,6 @@ lifespans of a key from overlapping, and keep a key from staying blocked:
 5. The worker looks for a leftover only while it does nothing else with the key.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
@@ -149,7 +147,7 @@ class Records:
         return NOT_JOINED
 
     async def _defer_to(self, record: Item | None, lease: HeldLease) -> Refusal | None:
-        """Return a refusal that names the record's owner.  Delete a record that nobody serves."""
+        """Return a refusal if another worker owns the record.  Delete one that nobody serves."""
         if record is None:
             return None
         if not record.lease:

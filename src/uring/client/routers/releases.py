@@ -28,7 +28,7 @@ class _Batch(NamedTuple):
 
 
 class Releases:
-    """Deletes a record immediately if no deletion is in flight, and otherwise in a brief batch."""
+    """Deletes the records of ended keys.  While a deletion is in flight, later ones are batched."""
 
     def __init__(self, membership: Membership, on_failure: Callable[[UringError], None]) -> None:
         self._membership = membership

@@ -1,7 +1,5 @@
 """Finds owners for ``RingRouter``: a key belongs to the worker that has its vnode."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING

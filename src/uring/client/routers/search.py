@@ -120,7 +120,10 @@ class Search:
         return refusal.code in ("failed", "unavailable")
 
     def _propose(self, key: str, refusals: dict[int, Refusal]) -> int:
-        """Return the lease of the next worker to ask, or 0. Stopping ones are the last resort."""
+        """Return the lease of the next worker to ask for a key, or 0 if none is left.
+
+        Stopping workers are candidates only if all workers are stopping.
+        """
         workers = self._membership.workers
         candidates = [lease for lease, worker in workers.items() if not worker.is_stopping]
         remaining = [lease for lease in candidates or workers if lease not in refusals]

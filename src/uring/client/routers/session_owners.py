@@ -4,8 +4,6 @@ Nothing is stored for a session, in the cluster or here.  Instead, the calls of 
 as uses of a single ``LiveKey``, which needs no lease.  A stop can then treat them like any others.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from functools import partial
@@ -40,7 +38,7 @@ if TYPE_CHECKING:
 HERE = ""
 """The key for a request without a session.  Its session starts in the entry, if possible."""
 SILENT_SECONDS = 60.0
-"""How long a worker stays listed while its event loop is blocked."""
+"""How long a worker stays registered in the cluster while its event loop is blocked."""
 NOT_REACHED = Refusal("unavailable", "the session's worker cannot be reached")
 
 
@@ -49,7 +47,7 @@ class _NoLease:
 
 
 class SessionOwners(MemberOwners):
-    """One worker of a router; see :class:`uring.client.routers.owners.Owners`."""
+    """The :class:`Owners` of a ``SessionRouter``."""
 
     _processes: KnownProcesses
 
@@ -171,7 +169,7 @@ class SessionOwners(MemberOwners):
         return await attempt(None, False) and STOPPING
 
     def _rank(self, seed: bytes, tag: str) -> tuple[bool, bool, bytes]:
-        """Order the workers for a new session, in the same way at all entries."""
+        """Return a sort key by which all entries choose the same worker for a new session."""
         score = rendezvous_score(seed, number_of(tag))
         if tag == self.tag:
             return self._membership.record.is_stopping, False, score

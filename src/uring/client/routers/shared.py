@@ -1,7 +1,5 @@
 """The state that a worker's keys have in common."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from uring.client.problems import LapsingProblem, Problem, ProblemGroup

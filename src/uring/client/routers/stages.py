@@ -19,7 +19,7 @@ class Stage(Enum):
     RELEASING = auto()
     """The lifespan has exited, and the key is no longer held.  Its record is being deleted."""
     LINGERING = auto()
-    """A ``RingRouter``'s key keeps its vnode from moving, as an abandoned use may still write."""
+    """A ``RingRouter``'s key has ended, but keeps its vnode here until abandoned uses return."""
     DONE = auto()
     """The key has left its worker's table, so it can start again."""
 

@@ -35,7 +35,8 @@ class Stopping:
         self._listeners = listeners or (endings.LISTENERS if is_only_owner else endings.SOCKETS)
         self._waits_for_server = is_only_owner
         self._has_lasting_uses = False
-        """With ``is_only_owner``, whether a task or a slow call delays the stop anyway."""
+        """With ``is_only_owner``, whether a task or a slow call delays the stop.  If so, event
+        streams need not be cut yet."""
         self._abandoned_at = math.inf
         self._timer: Cancellable | None = None
 
@@ -102,7 +103,6 @@ class Stopping:
             self._abandoned_at = min(self._abandoned_at, now)
 
     def _choose_phase(self, keys: Collection[LiveKey], now: float) -> Phase:
-        """Return the phase for keys that open and close together."""
         if self.is_closed_for_good:
             return Phase.CLOSED
         if self._waits_for_server:

@@ -99,9 +99,9 @@ def announce_loader(
 
 
 def leave(draft: Draft, name: str, instance: str, lease: int) -> bool:
-    """Move a worker's vnodes to others.  Once it has none, remove it, and return True.
+    """Move a worker's vnodes to others, and return whether the worker has now been removed.
 
-    Only a request with the worker's lease removes it.
+    It is removed once it has no vnodes, but only by a request that names its current lease.
     """
     member = draft.members.get(name)
     if member is None or member.instance != instance:

@@ -19,8 +19,8 @@ from uring.core.recipes.rings.state import RingState
 from uring.errors import BadRequest, Conflict, NotFound
 
 PREDECESSORS_MAX = 16
-"""How many earlier origins a ring remembers.  A worker from an older one only causes a needless
-suspension."""
+"""How many of its previous origins a ring remembers.  If a worker joins with a forgotten one, the
+ring concludes that it has lost changes, and suspends its vnodes, which is needless but safe."""
 
 
 class Draft:
@@ -85,7 +85,7 @@ class Draft:
     # -- workers -----------------------------------------------------------------------------------
 
     def is_running(self, name: str, lease: int) -> bool:
-        """Return whether a worker has this lease.  If so, the commit checks that again."""
+        """Return whether the worker has this lease.  If so, the commit requires that, too."""
         if self.state.has_lease(name, lease):
             self.relies_on.append(name)
             return True

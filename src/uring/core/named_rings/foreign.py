@@ -18,7 +18,10 @@ LISTED_MAX = 64
 
 
 def refuse(draft: Draft, name: str, instance: str, memory: Memory, attempt: JoinAttempt) -> str:
-    """List a directory from another cluster, and return why it is refused.  Else return ""."""
+    """Return why a directory from another cluster may not join, or "" if this directory may.
+
+    The record lists each refused directory, so that an operator can accept or dismiss it.
+    """
     listed = _find(draft, name, attempt.directory_id)
     is_accepted = listed is not None and listed.status == "accepted"
     # A refused directory stays so, even if this cluster is added to its old endpoints.

@@ -38,15 +38,15 @@ class JoinRequest:
     """The IDs of the directory's recent joins, which reveal an outdated copy of it.  None if the
     ring has no ``hold``, or if a directory of format 1 has found no ring in the cluster."""
     copy_states: Sequence[CopyState] = ()
-    """The copy state of every vnode.  Empty without ``attempt``, and possibly for a new
-    directory."""
+    """Every vnode's copy state.  Empty if ``attempt`` is None, and often if the directory is
+    new."""
 
 
 def join(draft: Draft, request: JoinRequest) -> str:
-    """Admit a worker, and return "".  A running worker joins once more after the ring's upgrade.
+    """Admit a worker, or record the second join that a running one sends after an upgrade.
 
-    Most refusals are raised.  That of a directory from another cluster is returned instead, because
-    it is listed in the draft, which must still be committed.
+    Return "" on success.  Most refusals are raised.  For a directory from another cluster, the
+    reason is returned instead, because the draft lists that refusal, and must still be committed.
     """
     name = request.name
     memory = request.memory
@@ -86,7 +86,7 @@ def join(draft: Draft, request: JoinRequest) -> str:
 
 
 def accept(draft: Draft, name: str, directory_id: str) -> None:
-    """Let an outdated or new directory join as this worker, unless another one joins first."""
+    """Let an outdated or new directory join as ``name``, unless another directory joins first."""
     member = draft.member(
         name,
         "; if it has left since the refusal, there is nothing to accept, so start it again",
@@ -133,7 +133,10 @@ def _check_copy_states(draft: Draft, request: JoinRequest) -> None:
 
 
 def _choose_format(draft: Draft, request: JoinRequest) -> None:
-    """Upgrade an unused ring for its first worker.  Raise Refused if a join lacks needed IDs."""
+    """Upgrade the ring if it is unused, or if the joining directory shows an earlier upgrade.
+
+    Raise Refused if the ring is upgraded already, and the request has no join IDs.
+    """
     attempt = request.attempt
     if draft.lists_copies and attempt is None:
         raise Refused(f"the ring {draft.state.name!r} needs the IDs of a worker's joins")
@@ -188,7 +191,7 @@ def _check_last_join(draft: Draft, request: JoinRequest) -> None:
 
 
 def _is_ahead(draft: Draft, request: JoinRequest) -> bool:
-    """Return whether the directory has counted more joins than the ring, which has lost some."""
+    """Return whether the directory counts more joins than the record, which must have lost some."""
     last = _last_join(draft, request)
     attempt = request.attempt
     return last is not None and attempt is not None and attempt.count > last.count
@@ -222,7 +225,7 @@ def _keep_unusable_copies(
 
 
 def _distrust(draft: Draft, memory: Memory, request: JoinRequest) -> None:
-    """React to a worker that remembers a state of the ring which this cluster does not have."""
+    """Suspend what may be outdated, as a worker remembers changes that this cluster has lost."""
     cause = f"the worker {request.name!r} remembers a history that the cluster has lost"
     remembered_ttl = max((each.ttl for each in memory.members), default=0.0)
     is_known = memory.origin in draft.predecessors

@@ -226,7 +226,7 @@ def _require_loader(draft: Draft, number: int) -> str:
 
 
 def _renewed(previous: Order | None, order: Order, manifest: int | None) -> Order:
-    """Return ``order``, with the limits of the vnode's unfinished order for the same backup."""
+    """Return ``order``, merged with an unfinished ``previous`` order for the same backup."""
     if previous is None or previous.backup != order.backup or previous.kind == "rollback":
         return order
     return replace(
@@ -239,9 +239,9 @@ def _renewed(previous: Order | None, order: Order, manifest: int | None) -> Orde
 
 
 def _forget_failures(draft: Draft) -> None:
-    """Clear the failures that workers have announced for orders which this draft has renewed.
+    """Clear the load failures that workers have announced, for the orders that were given again.
 
-    A failure names only the generation, which a renewal keeps, so it would seem to apply still.
+    A failure names only the generation, which stays the same, so it would seem to apply still.
     """
     before = draft.state.vnodes
     for name, process in draft.processes.items():
@@ -256,7 +256,7 @@ def _forget_failures(draft: Draft) -> None:
 
 
 def _resume_held(draft: Draft, lost: Collection[str]) -> list[int]:
-    """Recover the suspended vnodes that the remaining workers have, and return the others."""
+    """Recover the suspended vnodes that workers not in ``lost`` hold, and return the rest."""
     if not draft.suspended():
         return []
     for name in lost:

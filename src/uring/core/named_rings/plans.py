@@ -16,7 +16,7 @@ from uring.errors import BadRequest, Conflict, NotFound
 
 
 def preview(state: RingState, change: RingChange, form: str) -> dict[str, Any]:
-    """Return the moves that ``change`` would cause.  It may add workers, unlike a commit."""
+    """Return the moves that ``change`` would cause.  Only a preview may add new workers."""
     planned = _plan(state, change)
     found = views.plan(planned, form)
     found["plan"].update(ring=state.name, digest=_digest(state, planned))

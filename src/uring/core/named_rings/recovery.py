@@ -34,8 +34,8 @@ class Preference(NamedTuple):
 
     worker: str | None = None
     lineage: int | None = None
-    """The lineage of that worker's copies, if they all have the same.  It also wins for the vnodes
-    of which the worker has no copy."""
+    """The lineage of all of the preferred worker's copies, or None unless they have exactly one.
+    Where that worker has no copy, a copy of this lineage wins."""
 
 
 def report(
@@ -113,7 +113,10 @@ def recover(draft: Draft, force: bool, prefer: str | None = None) -> None:
 
 
 def set_aside_unheld(draft: Draft) -> list[int]:
-    """Return the suspended vnodes with no current held or found copy.  Keep their other copies."""
+    """Return the suspended vnodes of which no worker has a current "held" or found copy.
+
+    Any other copies of those vnodes are listed as kept.
+    """
     reports = _decode_reports(draft)
     unheld = []
     for number in draft.suspended():
@@ -314,7 +317,7 @@ def _was_sent_to(copy_state: CopyState, later: CopyState, lists_copies: bool) ->
 
 
 def _is_confirmed(member: Member, copy_states: CopyStates) -> bool:
-    """Return whether the other end of an interrupted handoff shows that this copy is the newest."""
+    """Return whether ``member`` has the newest copy, judging by its partner in a handoff."""
     copy_state = copy_states[member]
     if not copy_state.is_copy:
         return False
@@ -333,7 +336,7 @@ def _is_confirmed(member: Member, copy_states: CopyStates) -> bool:
 
 
 def _can_force(draft: Draft, copy_states: CopyStates) -> bool:
-    """Return whether a held copy is reported, or no worker that could have one is unreported."""
+    """Return whether a forced recovery may decide a vnode: a copy is "held", or all reported."""
     is_complete = bool(copy_states) and len(copy_states) == len(draft.members)
     return is_complete or any(copy_state.kind == "held" for copy_state in copy_states.values())
 
@@ -352,9 +355,9 @@ def _has_lost(vnode: Vnode, member: Member, copy_state: CopyState) -> bool:
 def _is_contested(
     vnode: Vnode, copy_states: CopyStates, winner: Member, preference: Preference
 ) -> bool:
-    """Return whether the vnode also has data of another lineage, which only an operator can reject.
+    """Return whether a copy has another lineage than ``winner``'s, so an operator must choose.
 
-    Either can be the right one: a worker may bring the data of a lost cluster, or of a staging one.
+    Either may be right: a worker can bring the data of a lost cluster, or of a staging cluster.
     """
     best = copy_states[winner]
     chosen = lineage(best.generation)
@@ -440,7 +443,7 @@ def _resume(draft: Draft, number: int, winner: Member, copy_states: CopyStates) 
 
 
 def _list_sender(draft: Draft, number: int, winner: CopyState, copy_states: CopyStates) -> None:
-    """List the copy of the worker that has sent the vnode to the winner, if it may still exist."""
+    """If the chosen copy ``winner`` came by a handoff, list the copy that its sender may have."""
     members = draft.members.values()
     sender = next((each for each in members if each.instance == winner.counterpart), None)
     if sender is None or winner.kind == "sent" or not winner.transfer:

@@ -30,7 +30,7 @@ from uring.errors import Conflict
 
 type Ranges = list[list[int]]
 FEW_ENTRIES = 500
-"""With more workers and runs of identical vnodes than this, rings are summarized in a thread."""
+"""Summaries use a thread if the records have more workers plus vnode ranges than this."""
 
 
 class ConflictSummary(TypedDict):
@@ -42,7 +42,7 @@ class BackupSummary(TypedDict):
     id: str
     """The backup's ID, or "" while the worker cannot use the backup."""
     age: float | None
-    """The age of the oldest vnode's backup in seconds, or None if one has no known backup."""
+    """The age in seconds of the least recent vnode backup, or None if any vnode's is unknown."""
     interval: float
     failing: bool
     cause: str
@@ -133,7 +133,7 @@ class Summary(TypedDict):
     foreign: list[ForeignSummary]
     stuck: list[Stuck]
     unchecked: str
-    """Why ``stuck`` and the workers' backups may be incomplete."""
+    """Why ``stuck`` and the workers' backups may be incomplete, or "" if they are complete."""
     routing: TotalFigures | None
     routing_unchecked: str
     """Why ``routing`` may leave out some workers, or "" if all their reports were read."""
@@ -146,7 +146,7 @@ class CheckedRing(NamedTuple):
     summary: Summary
     findings: list[Finding]
     notices: list[Finding]
-    """The notices for the node's log.  Unlike the summary's, they leave out those about routing."""
+    """The summary's notices for the node's log, without those about a ``RingRouter``'s requests."""
 
 
 async def read_summaries(

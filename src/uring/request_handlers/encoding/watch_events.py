@@ -13,7 +13,7 @@ from uring.core.mring.events import events as ring_events
 from uring.core.mring.model import load, ring_range
 from uring.core.mring.rings import DEFAULT
 from uring.core.named_rings.store import PREFIX as RINGS
-from uring.core.named_rings.store import is_announcement
+from uring.core.named_rings.store import is_only_progress
 from uring.core.watch import Notification
 from uring.core.watch.subscription import Pieces
 from uring.request_handlers.arguments import PAGE_BYTES, PAGE_MAX
@@ -44,7 +44,7 @@ def _events(channel: str, notification: Notification) -> list[dict[str, Any]]:
         events = list(ring_events(events))
     elif channel == "ring":
         # A client reads the ring's state itself.
-        events = [{"Changed": {"is_progress": True} if is_announcement(events) else {}}]
+        events = [{"Changed": {"is_progress": True} if is_only_progress(events) else {}}]
     return [{"channel": channel, "revision": notification.revision, "msg": it} for it in events]
 
 

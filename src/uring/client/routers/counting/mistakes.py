@@ -20,7 +20,7 @@ COOKIELESS_SECONDS = 300.0
 
 
 class Notices:
-    """A worker's current notices.  Each is logged once for each piece of code or worker blamed."""
+    """A worker's current notices.  Each is logged once per code location or worker at fault."""
 
     def __init__(self, log: Log, subject: str) -> None:
         self.current: dict[NoticeKind, Notice] = {}

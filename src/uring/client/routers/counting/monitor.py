@@ -1,7 +1,5 @@
 """Watches a worker's event loop, and keeps the worker's report up to date."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -21,7 +19,7 @@ TICK_SECONDS = 0.1
 REVIEW_SECONDS = 0.5
 BLOCKED_SECONDS = 5.0
 NOTABLE_STALL_SECONDS = 1.0
-"""Shorter stalls cause no new report, or an idle worker on a busy machine would keep writing."""
+"""The shortest stall of the event loop that causes a new report.  Shorter ones are too common."""
 
 
 class Monitor:
