@@ -17,7 +17,8 @@ The backup is in a *store*: a shared folder, or an S3 bucket.  Its *header* file
   *publishes* that by creating its file, which fails if another worker has taken its number.
   The worker leaves this to its *child* process.
 - A *round* gives a pass to each of a worker's vnodes that may have changed.  It then writes the
-  worker's *progress record*, which says up to what time each vnode is backed up.
+  worker's *progress record*, which says up to what time each vnode is backed up.  The backup's
+  *age* is how long ago the earliest of those times was.
 - A pass copies each database on its own, and each *independent* file (``backup_independent``) too.
   All other files form the *set*, which is copied as a whole.  A file that a pass could not copy is
   *stale*, and keeps its previous entry.  A pass without stale files is *complete*.

@@ -1,7 +1,5 @@
 """Starts the backup of a ``FolderStorage`` when its worker has joined."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from attrs import frozen

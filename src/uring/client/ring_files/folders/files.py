@@ -131,7 +131,7 @@ def version_of(status: os.stat_result) -> tuple[int, ...]:
 def find_change(
     before: dict[str, os.stat_result], after: dict[str, os.stat_result]
 ) -> tuple[str, str] | None:
-    """Return a path that differs between two listings, and how, or None.  It prefers a file."""
+    """Return a changed path and "appeared", "vanished" or "changed", or None.  Files go first."""
     if appeared := after.keys() - before.keys():
         return max(appeared), "appeared"
     for path, status in reversed(before.items()):
@@ -195,9 +195,9 @@ class _Watch:
 
 
 def expose_mapped_writes(descriptor: int) -> None:
-    """Make the next write through any process's mapping of a file change its timestamps.
+    """Sync a file, so that the next write through any process's mmap changes its timestamps.
 
-    Only the first write to a clean page does so, and a sync makes all pages clean.
+    Only the first write to a clean page changes them, and a sync makes all pages clean.
     """
     with suppress(OSError):  # files must still be able to leave a failing disk
         os.fsync(descriptor)
@@ -210,7 +210,6 @@ def find_open_file(files: Mapping[str, os.stat_result]) -> str | None:
 
 
 def is_open(status: os.stat_result) -> bool:
-    """Return whether this process has any descriptor of a file."""
     for descriptor in possibly_open():
         with suppress(OSError):  # it is not open
             if os.path.samestat(os.fstat(descriptor), status):

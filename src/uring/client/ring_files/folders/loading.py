@@ -65,7 +65,7 @@ class Loader:
             raise
 
     def discard(self, vnode: int) -> None:
-        """Remove what an unfinished transfer has left."""
+        """Remove the files that an unfinished move of this vnode has left."""
         self._release(vnode)
         self._staging(vnode).remove()
 
@@ -261,7 +261,7 @@ def _remove_database(path: str) -> None:
 # -- writing a piece's parts to their files --------------------------------------------------------
 
 SYNC_BYTES = 16 << 20
-"""A large file is synced at such intervals, so that no single sync takes long."""
+"""A large incoming file is synced each time it grows by this much, so that no sync takes long."""
 _MISPLACED = (errno.ENOENT, errno.EINVAL, errno.EFBIG)
 """The errors from writing a range of a file that was never created, or at an impossible offset."""
 
@@ -297,11 +297,10 @@ class PieceWriter:
         folders = sum(stat.S_ISDIR(part.mode) for part in parts)
         lengths = (len(part.data) for part in parts if part.data != END_OF_HOLE)
         self.size = folders * BLOCK_BYTES + sum(map(space_for, lengths))
-        """The disk space that the piece needs."""
         self.entries = sum(part.is_last for part in parts)
 
     def write_files(self, paths: Sequence[str]) -> None:
-        """Write the piece's ranges to these paths, and sync each file that is now whole."""
+        """Write each part to its path in ``paths``, and sync each file that is now complete."""
         complete = []
         for path, part in zip(paths, self.parts, strict=True):
             if not stat.S_ISDIR(part.mode):
@@ -317,7 +316,7 @@ class PieceWriter:
 
 @contextmanager
 def _naming_errors(part: Part) -> Iterator[None]:
-    """Report a misplaced write under the file's real name, instead of its temporary one."""
+    """Turn an error from writing to a wrong file or offset into DamagedCopy for this part."""
     try:
         yield
     except OSError as error:

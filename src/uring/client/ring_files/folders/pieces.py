@@ -4,8 +4,8 @@ A piece is a MessagePack list of one or more *parts*, each a subfolder or a rang
 file has a part at offset 0, which creates it.  If it ends with a hole, one zero byte marks its end.
 
 A dump ends with a list of its files and their checksums, which the code calls its manifest.  That
-is sent in *pages*: the first in the last piece with data, and each further one in its own piece.  A
-piece needs a part, so those repeat the last file's final byte, and only the last marks it as whole.
+is sent in *pages*: the first in the last piece with data, and each further one in its own piece.
+Every piece needs a part, so those extra pieces repeat the last file's final byte as padding.
 """
 
 import os
@@ -23,7 +23,6 @@ PIECE_BYTES = 1 << 20
 PARTS_MAX = 100
 """The most files in one piece.  Each needs a sync, and a piece must be loaded in a few seconds."""
 BLOCK_BYTES = 4096
-"""The unit in which most file systems allocate space."""
 END_OF_HOLE = memoryview(b"\0")
 
 type _Count = Annotated[int, msgspec.Meta(ge=0)]
@@ -35,7 +34,6 @@ class Check(msgspec.Struct, array_like=True, gc=False):
     path: bytes
     mode: int
     size: _Count
-    """The size of the whole file."""
     start: _Count
     end: _Count
     checksum: int | None = None
@@ -50,22 +48,15 @@ class Page(msgspec.Struct, array_like=True):
 
 
 class Header(msgspec.Struct, array_like=True):
-    """Says whether a piece is the first or last of its dump, and how large the whole dump is."""
-
     is_first: bool
     is_last: bool
     size: _Count
-    """The disk space that the vnode needs."""
     entries: _Count
-    """The number of the vnode's files and subfolders."""
     page: Page | None = None
     mode: int | None = None
-    """The mode of the vnode's own folder."""
 
 
 class Part(msgspec.Struct, array_like=True):
-    """One item of a piece: a subfolder, or a range of a file."""
-
     path: bytes
     mode: int
     modified_ns: int
@@ -74,7 +65,6 @@ class Part(msgspec.Struct, array_like=True):
     """The range's content.  Unlike bytes, a view is decoded without a copy."""
     is_last: bool = True
     header: Header | None = None
-    """The piece's header.  Only the first part of a piece has it."""
 
 
 _DECODER = msgspec.msgpack.Decoder(Annotated[list[Part], msgspec.Meta(min_length=1)])
@@ -107,7 +97,7 @@ def add_manifest(header: Header, parts: list[Part], pages: list[list[Check]]) ->
 
 
 def remove_padding(parts: list[Part], page: Page | None) -> list[Part]:
-    """Drop the filler part that a piece has if it only carries a page of checksums."""
+    """Undo the padding: a piece with only checksums repeats a file's last byte, to have a part."""
     if page is None:
         return parts
     return [] if page.number else [*parts[:-1], msgspec.structs.replace(parts[-1], is_last=True)]
@@ -123,7 +113,6 @@ def path_within(folder: str, name: bytes) -> str:
 
 
 def space_for(length: int) -> int:
-    """Round a length up to whole blocks."""
     return length + -length % BLOCK_BYTES
 
 
@@ -142,7 +131,7 @@ except ImportError:  # uring-client gets the same checksums, only more slowly
 
 BATCH_BYTES = 16 << 20
 CHECKS_MAX = 200
-"""With ``BATCH_BYTES``, limits what one piece makes the receiver verify, so that it is quick."""
+"""The most checksums in one piece, so that the receiver can verify them quickly."""
 ZEROS_BYTES_MAX = 16 << 20
 """How much of a hole the receiver reads to verify it, if its file system cannot find holes."""
 _ZEROS_SPEEDUP = 16
@@ -196,7 +185,6 @@ def split_checks(checks: Iterable[Check]) -> Iterator[list[Check]]:
 
 
 def verify_file(path: str, check: Check) -> None:
-    """Raise DamagedCopy unless the file at ``path`` passes the check."""
     try:
         with open(path, "rb", buffering=0) as file:
             size = os.fstat(file.fileno()).st_size

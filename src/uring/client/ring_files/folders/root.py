@@ -43,7 +43,7 @@ RESTORED_NAME = ".restored.json"
 
 class Restored(Stored, frozen=True):
     activity: str | None = None
-    """A hash of the backup's progress records at the restore, to tell if it was written since."""
+    """A hash of the backup's progress records, which shows if any has changed since the restore."""
     size: int = 0
     """The size of the ring that the files are divided for.  0 if that was not recorded."""
     vnodes: tuple[int, ...] = ()
@@ -65,7 +65,7 @@ _SEQUENCE_NAME = re.compile(r"backup-sequence-.*\.json(\.tmp)?")
 
 
 def sequence_path(root: str, backup_id: str) -> str:
-    """Return the sequence number's file.  It is not hidden, so ``cp *`` copies it with vnodes."""
+    """Return the path of a sequence number's file.  It is not hidden, so ``cp *`` includes it."""
     return os.path.join(root, f"backup-sequence-{quote(backup_id, safe='')}.json")
 
 
@@ -74,7 +74,7 @@ def is_sequence_name(name: str) -> bool:
 
 
 def forget_sequences(root: str) -> None:
-    """Delete a root's sequence numbers.  That is safe only if it has no vnodes left."""
+    """Delete the files with a root's sequence numbers.  The root must have no vnodes left."""
     for name in filter(is_sequence_name, os.listdir(root)):
         Path(root, name).unlink(missing_ok=True)
 
@@ -83,9 +83,9 @@ class _Record(Stored, frozen=True):
     ring: str
     worker: str
     size: int = 0
-    """The ring's number of vnodes, or 0 until the worker has joined a ring with ``hold``."""
+    """The ring's number of vnodes, or 0 until the worker has joined a ring with ``hold=True``."""
     instance: str = ""
-    """The ID of the worker's directory at its last join, which pairs it with this root."""
+    """The ID of the directory with which the worker last joined.  Any other one is refused."""
 
 
 class Root:
@@ -96,14 +96,13 @@ class Root:
         self._record = os.path.join(path, RECORD_NAME)
         self._link: StorageLink | None = None
         self._possible_links: list[StorageLink] = []
-        """The running workers that may use this root through a wrapper, as of when it last
-        existed."""
+        """The workers whose storage wraps another, and so may use this root.  They were running
+        when the root was last seen to exist."""
 
     def folder(self, vnode: int) -> str:
         return os.path.join(self.path, str(check_number("vnode", vnode, 0, SIZE_MAX - 1)))
 
     def has_files(self) -> bool:
-        """Return whether any vnode has a file.  Raises UnsupportedFile."""
         folders = (each for each in Path(self.path).iterdir() if each.name.isdecimal())
         return any(has_files(str(each)) for each in folders)
 
@@ -123,7 +122,7 @@ class Root:
         sync_directory(self.path)
 
     def check(self) -> None:
-        """Raise StorageRefused if the root was lost, or if a wrapper class hides its ``backup``."""
+        """Raise StorageRefused if the root was lost, or has a backup but its storage is wrapped."""
         if self._link is None:
             self._check_without_record()
         elif self._link.is_open:
@@ -150,7 +149,7 @@ class Root:
         )
 
     def bind(self, binding: Binding) -> None:
-        """Make sure that this is the worker's root.  Raises Conflict or InvalidValue."""
+        """Attach the root to its worker.  Raises Conflict or InvalidValue for a wrong root."""
         root = self.path
         directory = binding.directory
         if directory is not None and Path(os.path.realpath(directory)).is_relative_to(root):
@@ -300,9 +299,9 @@ _GONE = (errno.ENOENT, errno.ENOTDIR, errno.ESTALE)
 class OpenRoot:
     """Holds the root open, to notice if its path leads to another folder.  All methods block.
 
-    :param record: The file without which the root counts as lost.
-    :param alias: The root's path with its symbolic links unresolved.  A deployment may point it at
-        another root, so it counts as replaced only if it leads to a copy of this one.
+    :param record: The path of the root's ``worker.json``.  Without it, the root counts as lost.
+    :param alias: The root's path with its symbolic links unresolved.  A deployment may point a link
+        at another root, so that is a replacement only if it has the same ``worker.json``.
     """
 
     def __init__(self, record: str, alias: str, binding: Binding) -> None:
@@ -341,7 +340,10 @@ class OpenRoot:
             return error.errno in _GONE
 
     def mark(self) -> str:
-        """If the root was replaced, put a marker file in the new one, and return an error text."""
+        """If the root was replaced, return an error text for the operator.  Otherwise, return "".
+
+        A replacement also gets a marker file, so that no worker starts on it: it may lack writes.
+        """
         if not self.is_replaced():
             return ""
         path = self._replaced
@@ -387,7 +389,7 @@ def require_original(root: str, binding: Binding, backup: str | None) -> None:
 def reload_command(
     ring: str, worker: str, backup: str, root: str, directory: str, when: float
 ) -> str:
-    """Return the command that replaces a stopped worker's disk with its backup."""
+    """Return a shell command that sets a stopped worker's files aside, and orders a recovery."""
     from uring.client.named_rings import state_file  # needs a POSIX system
 
     aside = f"{root}.{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(when))}"

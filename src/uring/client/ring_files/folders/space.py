@@ -34,7 +34,6 @@ class Reservation:
         _reservations.pop(id(self), None)
 
     def require(self, size: int, entries: int) -> None:
-        """Raise NoSpace unless a vnode with these totals fits."""
         # Reserving precedes the check, so that of two threads, at least one sees the other.
         self.size = max(self.size, size)
         self.entries = max(self.entries, entries)
@@ -76,7 +75,7 @@ def add_cache(folder: str) -> None:
 
 
 def _evict(device: int, missing: int) -> bool:
-    """Delete enough files from the caches, or none if that would not be enough."""
+    """Free ``missing`` bytes by deleting cached files, if they suffice.  Return whether it did."""
     sizes = {}
     for folder in list(_caches):
         with suppress(OSError), os.scandir(folder) as entries:

@@ -88,7 +88,7 @@ class FolderStorage:
         self.__dumper = Dumper()
         self.__loader = Loader(self.__root, self.path)
         self.__synced: dict[str, Path] = {}
-        """The folders that certainly survive a power cut.  One that merely exists might not."""
+        """The vnodes' folders whose creation was synced.  Others may not survive a power cut."""
 
     def path(self, vnode: int) -> Path:
         """Return the folder of ``vnode``, and create it if necessary."""

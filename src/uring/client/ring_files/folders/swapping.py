@@ -1,10 +1,11 @@
-"""Replaces a vnode's files with those from a backup, and deletes none.
+"""Replaces a vnode's files with those from a backup.  The old files are set aside, not deleted.
 
-The new files wait in a hidden folder, beside a *plan* that lists the files to set aside.  Once that
-folder is renamed, a restart continues the swap.  If any old file cannot leave, the others return,
-and the swap is cancelled.  The plan is removed once all have left, so that a retry never takes a
-new file for an old one.  From then on, the swap can only be finished.  Read-only folders are
-writable meanwhile, until the *modes* beside the plan are applied.
+The new files wait in a hidden folder, beside a *plan* that lists the old files.  Renaming that
+folder begins the swap, which then continues even after a restart.  If any old file cannot be moved,
+the others are moved back, and the swap is cancelled.  Once all are set aside, the plan is removed,
+so that a retry never mistakes a new file for an old one.  From then on, the swap cannot be
+cancelled.  Read-only folders are made writable during the swap, and get their modes back
+afterwards.
 """
 
 import errno
@@ -91,7 +92,7 @@ class Swap:
         token: int = 0,
         check_unlocked: Callable[[Sequence[str]], None] = lambda files: None,
     ) -> SetAside:
-        """Store the plan, and return what it will set aside.  Raises LoadRefused or FilesInUse."""
+        """Plan the swap, and return what it will set aside.  Raises LoadRefused or FilesInUse."""
         if not has_folder(str(self._live)):
             self.new_files.rename(self._live)
             return SetAside()
@@ -125,7 +126,10 @@ class Swap:
         return SetAside(folder.name, sorted(str(each.relative_to(folder)) for each in files))
 
     def finish(self) -> None:
-        """Move the files.  Raises LoadRefused if the swap is undone.  After an OSError, retry."""
+        """Move the old files out and the new ones in.  After an OSError, call it again.
+
+        Raises LoadRefused if an old file cannot be moved, in which case the swap is undone.
+        """
         sync_directory(self._root)
         if exists(self.new_files):  # an earlier call has failed just after the cancellation
             raise LoadRefused("the current files cannot be set aside; check the worker's disk")
@@ -295,7 +299,7 @@ class _Listing:
 
 
 def plan_swap(folder: Path, new_files: Path, selection: Selection, keeps_sets: bool) -> SwapPlan:
-    """Decide what a swap moves, without changing anything.  Raises LoadRefused or FilesInUse."""
+    """Return what a swap would move, and change nothing.  Raises LoadRefused or FilesInUse."""
     live = _Listing(folder, selection.groups)
     new = _Listing(new_files, Patterns())
     _check_selection(live, new.tree, selection, keeps_sets)
@@ -383,7 +387,7 @@ def _check_closed(live: _Listing, files: list[str]) -> None:
 def _final_modes(
     live: _Listing, new: _Listing, selection: Selection, staying: set[str], changed: set[str]
 ) -> dict[str, int]:
-    """Return the folders' modes to set after a swap: read-only ones, and those from the backup."""
+    """Return the modes to set after a swap, for folders that are read-only or from the backup."""
     modes = live.read_only_modes(changed) | new.read_only_modes(new.tree.folders - staying)
     for path in new.tree.folders & staying:
         mode = live.mode_of(path) & ~0o777 | new.mode_of(path) & 0o777

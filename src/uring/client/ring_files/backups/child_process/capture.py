@@ -12,8 +12,6 @@ A changed file is copied to scratch space first, and from there into the backup.
 copied is *stale*: the new manifest keeps its previous entry, and says why.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import stat
@@ -182,7 +180,7 @@ class Capture:
 
 
 def _continues(previous: Manifest, request: Stage) -> bool:
-    """Return whether the pass is in the same tenure as ``previous``.  A restart does not end it."""
+    """Return whether the vnode has kept its worker, token and folder since ``previous``."""
     if request.began_empty and previous.files:
         return False
     owner = request.owner
@@ -221,7 +219,6 @@ class Listing:
         self.folders: dict[str, os.stat_result] = {}
         self.unsupported: list[str] = []
         self.unreadable: dict[str, OSError] = {}
-        """The error for each file or folder on which ``lstat`` or ``scandir`` has failed."""
         self._known = known
         self._group = group
         self._group_of = group_of
@@ -333,7 +330,7 @@ class Contents:
         return os.path.join(self._folder, path_of(name))
 
     def unchanged(self, name: str, status: os.stat_result, log: str = "") -> Entry | None:
-        """Return a file's known entry, unless it or its log has changed, or a chunk is missing."""
+        """Return a file's previous entry if it is still valid and has all its chunks, or None."""
         entry = self.entries.get(name) or self.previous.get(name)
         if entry is None or (entry.status, entry.log) != (status_text(status), log):
             return None
@@ -357,7 +354,7 @@ class Contents:
 
     @contextmanager
     def isolating(self, name: str) -> Iterator[None]:
-        """If the block fails, mark this file as stale, and go on.  A store's error propagates."""
+        """If the block raises, mark the file as stale instead.  Only BackupError propagates."""
         try:
             yield
         except BackupError:
@@ -422,10 +419,10 @@ class FileSet:
         self._contents = contents
         self._mapped = mapped
         self._copies: dict[tuple[str, str], Copy] = {}
-        """The local copies, by the file's name and status, so that a retry can reuse them."""
+        """The temporary copies, by the file's name and status.  A retry of the set reuses them."""
 
     def capture(self) -> set[str]:
-        """Store the whole set, or else keep its previous entries.  Return the databases found."""
+        """Store the whole set, or keep its old entries.  Return the names of the databases."""
         contents = self._contents
         for _ in range(SET_ATTEMPTS):
             before = contents.list("set")
@@ -597,7 +594,7 @@ class Databases:
             return self._patcher.store(entry, copy, mirror.written, previous)
 
     def _check_mirror(self, database: _Database, copy: Copy, mirror: Mirror) -> Entry:
-        """Return a mirror's entry, without its chunks.  Raises UnusableMirror if it is damaged."""
+        """Check a mirror, and return its entry without chunks.  Damage raises UnusableMirror."""
         previous = database.previous
         heartbeat = self._contents.scratch.heartbeat
         entry = _new_entry(copy, database.status, database.seen_at)
@@ -673,7 +670,10 @@ class IndependentFiles:
         self._mapped = mapped
 
     def capture_early(self) -> set[str]:
-        """Copy the files before the databases, as they may vanish later.  Return the databases."""
+        """Copy the independent files before the databases too, in case they vanish meanwhile.
+
+        Return the databases among them.
+        """
         listing = self._contents.list("independent")
         for name, status in listing.files.items():
             with suppress(OSError):  # the second listing decides
@@ -681,7 +681,7 @@ class IndependentFiles:
         return listing.databases
 
     def capture(self) -> set[str]:
-        """Copy the files that the copied databases may refer to.  Return any databases found."""
+        """Copy the independent files, after the databases.  Return the databases among them."""
         contents = self._contents
         listing = contents.list("independent")
         contents.add_folders(listing)
@@ -692,7 +692,10 @@ class IndependentFiles:
         return listing.databases
 
     def keep_vanished(self, has_stale_database: bool) -> None:
-        """Keep deleted files for one more pass, or while a stale database may refer to them."""
+        """Keep the entries of deleted independent files, as a database may still refer to them.
+
+        They stay for one more pass, or for as long as any database is stale.
+        """
         contents = self._contents
         for name in contents.previous.keys() - contents.entries.keys() - contents.kept.keys():
             entry = contents.previous[name]

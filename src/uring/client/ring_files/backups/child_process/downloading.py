@@ -22,7 +22,7 @@ PREFETCHED_VNODES = 12
 PREFETCHED_CHUNKS = 64
 """The most chunks of a vnode that is downloaded in advance.  A larger one would delay others."""
 OUTAGE_SECONDS = 20.0
-"""How long to retry reading a failing bucket's header, before a new ring starts empty."""
+"""How long a new worker retries a failing bucket, to learn if it has an earlier ring's backup."""
 _TAKEOVER_POLLS = 40
 _POLL_SECONDS = 0.05
 
@@ -35,7 +35,7 @@ class Downloader:
         self._reader: Reader | None = None
         self._polls_left = _TAKEOVER_POLLS
         self._prefetches: dict[Load, Future[str]] = {}
-        """The downloads begun in advance.  Each returns its folder, or "" if it has given up."""
+        """The downloads begun in advance.  Each yields its files' folder, or "" if it gave up."""
 
     def identify(self) -> Identified:
         deadline = time.monotonic() + OUTAGE_SECONDS
@@ -104,7 +104,7 @@ class Downloader:
         return self._reader
 
     def _read_header(self, request: Download) -> Header | None:
-        """Wait briefly for the header to name this ring, which ``--everything`` writes last."""
+        """Return the header.  Wait briefly if ``recover --everything`` has yet to update it."""
         while True:
             header = read_header(self._store)
             if header is None or header.lineages & request.lineages or not self._polls_left:

@@ -77,10 +77,10 @@ class Identity:
         self._claim = Claim(root)
 
     def open(self, request: Open, check_disk: Callable[[BackupFolder, Open], None]) -> BackupFolder:
-        """Return the ring's backup.  Raises BackupError if the store has anything else.
+        """Return the ring's backup, and create it if it is new.  Raises BackupError for any other.
 
-        ``check_disk`` runs before a takeover from another cluster, so that a clone cannot cause
-        one.
+        ``check_disk`` raises if another copy of this disk has written to the backup.  It runs
+        before a takeover from another cluster, so that a clone cannot cause one.
         """
         memory = self._read_memory()
         header = read_header(self._store)
@@ -121,7 +121,7 @@ class Identity:
             raise BackupError(f"another cluster has taken {shown(self._backup)} over")
 
     def forget_other(self, header: Header) -> None:
-        """Forget any other backup, such as one that the worker began on an empty mount point."""
+        """Delete the worker's copy of a backup's header, if its ID differs from ``header``'s."""
         memory = self._read_memory()
         if memory is not None and memory.id != header.id:
             os.unlink(self._memory_path)
@@ -139,7 +139,7 @@ class Identity:
         )
 
     def _begun_again(self, request: Open) -> CopiedDisk:
-        """Return the error for a second backup of this ring, which may hold newer writes."""
+        """Return the error for a store whose backup is this ring's, but not the remembered one."""
         forget = shlex.join(["rm", self._memory_path])
         places = self._backup, self._root, self._directory
         remembered_at = os.path.getmtime(self._memory_path)
@@ -202,10 +202,10 @@ class Claim:
         self._silent_since = 0.0
         self._needed = 0.0
         self._needed_for = ""
-        """The result of :func:`activity_of` for which ``_needed`` was last computed."""
+        """The hash of the progress records from which the waiting time ``_needed`` was computed."""
 
     def check(self, backup: BackupFolder, request: Open, is_remembered: bool) -> None:
-        """Raise BackupError unless this worker may take another cluster's backup over."""
+        """Raise BackupError unless this worker may take over a backup from another cluster."""
         header = backup.header
         # In these cases, a backup that records no cluster must have been written by this one.
         if not header.cluster and (header.id in request.peer_ids or not request.was_restored):
@@ -260,9 +260,10 @@ STEP_MAX = 100
 """The most by which a sequence number rises.  The step is random, because two clones that write at
 the same moments could otherwise keep using the same numbers."""
 ADOPTION_STEP = 1_000_000
-"""How far a new disk's sequence numbers start above the old disk's, whose writes can be late."""
+"""How far a new disk's sequence numbers start above the old disk's, whose last progress records may
+still be on their way to the backup."""
 _CLOCK_MAX = 1 << 52
-"""The highest sequence number to derive from the clock.  JSON must hold later ones exactly."""
+"""The limit for a first sequence number, which comes from the clock.  JSON is exact up to 2**53."""
 NOTICE_SECONDS = 7 * 86_400
 KEEP_ADVICE = (
     "on the worker's machine, to keep this disk.  The backup's current state then expires after "
@@ -276,7 +277,7 @@ LOAD_ADVICE = (
 
 
 class Sequence:
-    """Keeps the sequence number in the root.  If that fails, the backup goes on with a notice."""
+    """Keeps the sequence number in the root.  A write error there only causes a warning."""
 
     # These are set by :meth:`open`, which begins each round.
     _backup: BackupFolder
@@ -287,7 +288,6 @@ class Sequence:
         self._directory = directory
         self._path = ""
         self._stored: DiskSequence | None = None
-        """The content of the sequence number's file, as it was last read or written."""
         self._fault = ""
         self._other_copy = _OtherCopy()
         self._lock = threading.Lock()
@@ -343,7 +343,10 @@ class Sequence:
             self._compare(record)
 
     def advance(self, record: Progress | None) -> int:
-        """Return the next record's sequence number, once the root has it.  Raises CopiedDisk."""
+        """Store the sequence number for the next progress record in the root, and return it.
+
+        ``record`` is the previous one.  Raises CopiedDisk if a clone of this disk has written it.
+        """
         found = _number_of(record)
         with self._lock:
             self._refresh()
@@ -357,7 +360,7 @@ class Sequence:
             return stored.number if self._store(stored) else found
 
     def note_replaced_files(self) -> None:
-        """Record that this disk continues a vnode which another disk of this worker backed up."""
+        """Record that a vnode's previous manifest came from another disk of this worker."""
         with self._lock:
             if (stored := self._stored) is not None and not stored.has_replaced_files:
                 self._store(replace(stored, has_replaced_files=True))
@@ -399,7 +402,7 @@ class Sequence:
         return None
 
     def _store(self, new: DiskSequence) -> bool:
-        """Write and sync the root's file, unless it has changed meanwhile.  Return whether done."""
+        """Store ``new`` in the root.  Return False on an error, or if the file has changed."""
         try:
             # The mount point of a lost root lacks this file, and must not get a number.
             with open(os.path.join(self._root, RECORD_NAME), "r+b", buffering=0) as lock:
@@ -454,7 +457,7 @@ _STOP_THE_OTHER = (
 
 
 class _OtherCopy:
-    """Tells whether a clone still writes, from changes in its progress record, not its clock."""
+    """Tells whether a clone of the disk still writes, by watching for new progress records."""
 
     def __init__(self) -> None:
         self._record: Progress | None = None

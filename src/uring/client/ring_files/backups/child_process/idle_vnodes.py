@@ -33,7 +33,7 @@ _MARSHAL_VERSION = 2
 
 
 class _Unsettled(Exception):
-    """A fingerprint would prove nothing, as when a new change could keep the same timestamps."""
+    """The files' statuses cannot prove a vnode unchanged, for example as they are too recent."""
 
 
 class Settings(NamedTuple):
@@ -68,7 +68,7 @@ class IdleCheck:
         0."""
 
     def is_idle(self, settings: Settings) -> bool:
-        """Return whether the vnode needs no pass.  Remember its hash, for :meth:`end_pass`."""
+        """Return whether the vnode needs no pass.  Keep its files' hash for :meth:`end_pass`."""
         fingerprint = self._take_fingerprint(settings)
         if fingerprint != self._fingerprint:
             self._fingerprint = fingerprint
@@ -100,7 +100,7 @@ class IdleCheck:
         return hashlib.sha256(marshal.dumps((*settings, backup, files), _MARSHAL_VERSION)).digest()
 
     def _describe_backup(self, settled_at: float) -> Any:
-        """Return a value that changes if the vnode's backup does, which a pass must then repair."""
+        """Return a value that changes whenever the vnode's files in the backup do."""
         if self._store.is_remote:  # a pass would use the cached listing, too
             if not self._owned.cache.is_valid:
                 raise _Unsettled

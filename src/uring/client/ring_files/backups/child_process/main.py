@@ -78,7 +78,6 @@ from uring.utils.system.descriptors import close_inherited
 from uring.utils.system.file_locks import find_lock_holder
 
 SCRATCH_NAME = "backup-scratch"
-"""The folder in the worker's directory where copies wait until they are stored."""
 PARENT_CHECK_SECONDS = 0.2
 ROOM_SECONDS = 600.0
 """How long to wait before searching a full backup again for daily states to delete."""
@@ -118,7 +117,7 @@ class Copier:
         self._vnodes: dict[int, OwnedVnode] = {}
         self._idle_checks: dict[int, IdleCheck] = {}
         self._loaded: set[int] = set()
-        """The vnodes that this child has downloaded, so their files are not from another disk."""
+        """The vnodes that this child has downloaded, so another disk's manifest is expected."""
         self._publishing: dict[int, Future[None]] = {}
         self._progress: list[Progress] = []
         self._progress_read_at = -math.inf
@@ -127,7 +126,7 @@ class Copier:
         self._seeks_room_at = -math.inf
         self._doubts_deleting = True
         self._warning = ""
-        """A fault that has not failed a pass.  The reply to :class:`StoreProgress` carries it."""
+        """An error that did not make a pass fail.  It is sent once the progress is stored."""
 
     def answer(self, request: Request) -> Reply:
         staged = self._staged
@@ -160,7 +159,7 @@ class Copier:
             return Failed(str(error), is_refusal=isinstance(error, LoadRefused))
 
     def _check_unlocked(self, request: CheckUnlocked) -> Done:
-        """Fail if a file is locked.  In the worker, closing the file would release its locks."""
+        """Raise BackupError if any process has a lock on one of the request's files."""
         for name in request.names:
             path = os.path.join(self._folder_of(request.vnode), path_of(name))
             if (holder := find_lock_holder(path)) is not None:
@@ -230,7 +229,7 @@ class Copier:
         return None
 
     def _try_deleting(self) -> str:
-        """Return why the bucket refuses deletions, or "".  It would grow forever unnoticed."""
+        """Test whether a bucket allows the deletions that pruning needs.  Return why not, or ""."""
         if self._doubts_deleting and self._store.is_remote:
             try:
                 self._store.delete(_ABSENT_NAME)
@@ -240,7 +239,10 @@ class Copier:
         return ""
 
     def _look_up(self, request: Open) -> dict[int, float]:
-        """Return up to when the ``unknown`` vnodes are backed up.  Also warm a bucket's caches."""
+        """Return the time up to which each vnode of ``request.unknown`` is backed up, if known.
+
+        With a bucket, this also caches the newest manifest of every served vnode.
+        """
         caches = {
             vnode: LatestManifestCache(self._backup.vnode(vnode)) for vnode in request.unknown
         }
@@ -345,7 +347,7 @@ class Copier:
         return ""
 
     def _publish(self, writer: ManifestWriter) -> Published:
-        """Begin to publish a manifest.  In a bucket, that overlaps with the next vnodes' passes."""
+        """Begin to publish a manifest, and return the outcomes of all publishing that is done."""
         vnode = writer.folder.vnode
         publish = partial(self._vnodes[vnode].publish, writer)
         self._publishing[vnode] = self._store.tasks.submit(publish)
@@ -438,7 +440,8 @@ class Copier:
 def _must_publish(request: Stage, manifest: Manifest, previous: Manifest) -> bool:
     """Return whether a pass needs a new manifest.
 
-    A new lease always does, to take the number under which a paused process could still publish.
+    Under a new lease, it always does.  That takes the next number, so that a paused previous owner
+    can no longer publish under it.
     """
     if request.is_in_doubt or manifest.owner != previous.owner:
         return True
@@ -462,7 +465,7 @@ class _Heartbeat:
 
 
 def _exit_with(parent: int) -> None:
-    """Exit once the worker has.  Its forks can keep the socket open, so EOF may never come."""
+    """Exit when the worker exits.  EOF may never come, as its forks can keep the socket open."""
     while os.getppid() == parent:
         time.sleep(PARENT_CHECK_SECONDS)
     os._exit(0)

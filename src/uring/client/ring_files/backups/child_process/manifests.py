@@ -71,7 +71,7 @@ def next_look_at(folder: VnodeFolder) -> float:
 
 
 class LatestManifestCache:
-    """Saves a bucket's requests.  Drop it when the owner changes, as another one may prune."""
+    """Caches a vnode's newest manifest to save S3 requests.  It is valid for one owner only."""
 
     def __init__(self, folder: VnodeFolder) -> None:
         self._folder = folder
@@ -108,7 +108,7 @@ class LatestManifestCache:
             self.expires_at = next_look_at(self._folder)
 
     def clear(self) -> None:
-        """Empty the cache, but keep its expiry time for the next :meth:`remember`."""
+        """Empty the cache.  Its expiry time stays, because only a new listing may extend it."""
         self._packed = b""
 
     def forget(self) -> None:
@@ -121,12 +121,11 @@ class LatestManifestCache:
 class ManifestWriter:
     """Stages and publishes a vnode's next manifest.  Other workers can compete for its number.
 
-    It refers only to the newest manifest's chunks and its own.  Pruning spares both until a
-    competitor has published, and then this one fails anyway.
+    The new manifest uses only new chunks and those of the previous one.  Pruning deletes neither
+    unless another worker has published first, and in that case, publishing fails anyway.
     """
 
     manifest: Manifest
-    """The staged manifest, once :meth:`stage` has been called."""
 
     def __init__(
         self, folder: VnodeFolder, latest: LatestManifest, retired: Set[int] = frozenset()
@@ -151,7 +150,7 @@ class ManifestWriter:
 
     @property
     def has_retired(self) -> bool:
-        """Whether expired manifests cannot be pruned until a new one stops listing them."""
+        """Whether the previous manifest lists expired ones, which keeps them from being pruned."""
         named = None if self.previous is None else self.previous.predecessors
         return not self._retired.isdisjoint(named or ())
 
@@ -200,12 +199,12 @@ class ManifestWriter:
         self.check_latest()
 
     def stage_again(self, previous: Manifest, complete_at: float | None) -> None:
-        """Stage a copy of ``previous`` under the next number, so the original can be pruned."""
+        """Stage ``previous`` again under the next number, so that its old file can be pruned."""
         self._retired |= {previous.number}
         self.stage(replace(previous, number=self.number, complete_at=complete_at))
 
     def check_latest(self) -> None:
-        """Raise Overtaken if a folder has a newer manifest.  A bucket is spared the request."""
+        """Raise Overtaken if another worker has published meanwhile.  For a bucket, do nothing."""
         if not self.folder.store.is_remote:
             self._list_expecting(self.number - 1)
 
@@ -281,7 +280,7 @@ class OwnedVnode:
 
     @property
     def may_prune(self) -> bool:
-        """Whether an unchanged vnode may be pruned now.  In a bucket, that is about hourly."""
+        """Whether it is time to prune even an unchanged vnode: about hourly in a bucket."""
         return time.monotonic() >= self._prune_at
 
     @property
@@ -317,11 +316,11 @@ class OwnedVnode:
             self._start_pruning()
 
     def clean_up(self, failed: ManifestWriter) -> None:
-        """After a failed pass, let pruning free the chunks that a killed pass has left.
+        """After a failed pass, let pruning free the chunks that an earlier, killed pass has left.
 
-        Pruning spares chunks that are newer than the newest manifest, so this publishes that again.
-        The state stays the same, so that is safe even if the vnode has moved.  In a bucket, the
-        chunks stay, so that a large upload continues in the next pass.
+        Pruning spares chunks that are numbered above the newest manifest, so this publishes that
+        manifest again under the next number.  Its state is the same, so this is safe even if the
+        vnode has moved.  In a bucket, the chunks stay, so that a large upload can continue.
         """
         self.cache.forget()
         if self._store.is_remote or not failed.has_orphans:
@@ -334,7 +333,7 @@ class OwnedVnode:
             self.publish(writer)
 
     def _begins_period(self, writer: ManifestWriter) -> bool:
-        """Return whether pruning is due.  The manifests' times decide, as they outlast restarts."""
+        """Return whether the new manifest is the first in its period of ``prune_seconds``."""
         period = self._store.prune_seconds
         if not period or writer.previous is None:
             return not period

@@ -35,7 +35,7 @@ class Patcher:
     def store(
         self, entry: Entry, copy: Copy, written: WrittenBlocks, previous: Entry | None
     ) -> Entry:
-        """Store a mirror, as patches if possible, and return ``entry`` with those chunks."""
+        """Store a mirror, as patches if possible.  Return ``entry`` with the chunks filled in."""
         if previous is None or (blocks := self._blocks_since(previous, written)) is None:
             entry = replace(entry, chunks=self._writer.store(copy), digest="")
         else:
@@ -70,7 +70,11 @@ class Patcher:
         return (*(chunks[offset] for offset in sorted(chunks)), *patches)
 
     def _renew(self, file: FileIO, copy: Copy, chunks: dict[int, Chunk], limit: int) -> int | None:
-        """Store the oldest changed chunks whole.  Return the next one's manifest number, if any."""
+        """Store up to ``limit`` changed chunks whole, oldest first, and put them in ``chunks``.
+
+        Return the manifest number of the oldest chunk that still needs patches, or None if none
+        does.
+        """
         outdated = deque(sorted(_find_outdated(copy, chunks)))
         while outdated and limit:
             _, offset, length = outdated.popleft()
@@ -82,7 +86,10 @@ class Patcher:
 
 
 def _find_outdated(copy: Copy, chunks: dict[int, Chunk]) -> list[tuple[int, int, int]]:
-    """Return the manifest number (0 if new), offset and length of each chunk that may differ."""
+    """Find the chunks that may differ from ``copy``, or that ``chunks`` lacks.
+
+    Return for each the number of the manifest that stored it (or 0), its offset and its length.
+    """
     outdated = []
     for offset, length in split_into_chunks(copy.extents):
         if (chunk := chunks.get(offset)) is None:

@@ -1,11 +1,11 @@
 """Deletes the manifests and chunks that a vnode's backup no longer needs.
 
-Any process can prune at any time.  A later manifest uses only the chunks of the newest one, and
-chunks with higher numbers.  So the manifests that use a chunk are consecutive, and the first kept
-manifest from the chunk's own number on decides whether it is needed.
+Any process can prune at any time, because a new manifest uses only new chunks and those of its
+predecessor.  So the manifests that use a chunk are consecutive, from the one that stored it on. The
+chunk is needed only if the first kept manifest from there on uses it.
 
-In a bucket, a late duplicate of its PUT could bring a manifest back without its chunks.  So an
-expired one is only *retired*, and is deleted once the newest no longer lists it as a predecessor.
+In a bucket, a delayed duplicate PUT could bring a deleted manifest back without its chunks.  So an
+expired manifest is first *retired*: it is deleted only once the newest no longer lists it.
 """
 
 import math
@@ -127,9 +127,9 @@ class Pruner:
         return bool(given_up)
 
     def _read_history(self, newest: int) -> tuple[Listed, Collection[int]]:
-        """Summarize the manifests up to ``newest``, without the strays.
+        """Cache a summary of each manifest up to ``newest``, except the strays.
 
-        Return the listing, and the predecessors that its last manifest names.
+        Return the vnode's listing, and the numbers of the newest listed manifest's predecessors.
         """
         folder = self._folder
         last = self._summary_of(newest)
@@ -159,7 +159,7 @@ class Pruner:
         return {number: seconds for number, seconds in left.items() if seconds > 0}
 
     def _seconds_left(self, days: int) -> Iterator[tuple[int, float]]:
-        """Yield how much longer each manifest is kept.  It ages only once it has a successor."""
+        """Yield each manifest's number and its seconds until expiry.  The newest never expires."""
         summaries = list(self._summaries.values())
         keep = self._keep
         # Keep each hour's state with the most files, in case some were deleted by mistake.
@@ -188,7 +188,10 @@ class Pruner:
             yield newest.number, math.inf
 
     def _keeping_checked(self, left: dict[int, float]) -> dict[int, float]:
-        """Keep the last checked states as long as a tenure's last one, which may hide damage."""
+        """Keep the states in which a tenure's databases last passed SQLite's check for longer.
+
+        The tenure's last state may be unchecked and damaged, so they get its seconds in ``left``.
+        """
         summaries = self._summaries.values()
         by_moment = {max(each.time, each.owned_since): each.number for each in summaries}
         for _, (*_, last) in groupby(summaries, lambda each: each.owned_since):
@@ -245,9 +248,10 @@ def _lifetime_within_hour(summary: _Summary, later: _Summary) -> float:
 
 
 def give_up_oldest_day(backup: BackupFolder, clock: BackupClock) -> bool:
-    """Make room in a full backup by deleting its oldest daily states.  Return False if none.
+    """Free space in a full backup by pruning the oldest day.  Return whether that deleted any.
 
-    This prunes all workers' vnodes, except those of a worker that has a ``backup_keep``.
+    Each day's last state is normally kept for a week.  This shortens that time for all workers'
+    vnodes, except those of a worker that has a ``backup_keep``.
     """
     workers = {each.worker for each in backup.read_progress()[0] if each.keeps_days}
     folders = map(backup.vnode, range(backup.header.size if workers else 0))
@@ -268,9 +272,10 @@ def give_up_oldest_day(backup: BackupFolder, clock: BackupClock) -> bool:
 
 
 class BackupClock:
-    """The clock by which states expire.  It runs only while some worker does.
+    """The clock by which states expire.  It stands still while no worker is running.
 
-    It starts at the Unix time of the backup's creation.  Records store its *lag* behind Unix time.
+    It starts at the Unix time of the backup's creation.  Manifests and progress records store its
+    *lag* behind Unix time.
     """
 
     def __init__(self, progress: Collection[Progress]) -> None:
@@ -280,7 +285,7 @@ class BackupClock:
         self._offset = max(_readings(progress), default=start) - time.monotonic()
 
     def catch_up(self, progress: Collection[Progress]) -> None:
-        """Advance to the other workers' time, which is ahead if this machine was suspended."""
+        """Advance this clock if another worker's is ahead, as after this machine's suspension."""
         self._offset += max([0.0, *(each - self.now() for each in _readings(progress))])
 
     def now(self) -> float:
@@ -290,7 +295,7 @@ class BackupClock:
         return time.time() - self.now()
 
     def age_of(self, unix_time: float, lag: float) -> float:
-        """Return a record's age by this clock or by Unix time, whichever is lower but plausible."""
+        """Return a record's age by this clock, or by Unix time if that is lower (but positive)."""
         age = max(0.0, self.now() - (unix_time - lag))
         unix_age = time.time() - unix_time
         return age if unix_age < 0 else min(age, unix_age)

@@ -23,7 +23,6 @@ from uring.utils.system.file_checks import exists
 
 HEARTBEAT_SECONDS = 0.25
 type Digests = dict[tuple[int, int], str]
-"""The SHA-256 of chunks, by their offset and length."""
 
 
 class Heartbeat(Protocol):
@@ -40,7 +39,6 @@ class Copy(NamedTuple):
     path: str
     size: int
     extents: list[tuple[int, int]]
-    """The start and the end of each range that is not a hole."""
     digests: Digests
     """The SHA-256 of the chunks that were already hashed.  Storing the copy adds the others."""
 
@@ -73,7 +71,7 @@ def discarding_on_error(copy: str) -> Iterator[None]:
 
 
 class Scratch:
-    """Makes temporary local copies.  The caller must check that the original has held still."""
+    """Makes temporary copies of live files.  The caller must check that those did not change."""
 
     def __init__(self, folder: str, heartbeat: Heartbeat) -> None:
         self.heartbeat = heartbeat

@@ -82,10 +82,10 @@ class Lock(NamedTuple):
 RESERVED = Lock(_LOCK_BYTE_PAGE + 1, 1)
 """SQLite's reserved lock on the database.  Without WAL, a writer holds it until it commits."""
 SHARED = Lock(_LOCK_BYTE_PAGE + 2, 510)
-"""SQLite's shared lock on the database.  Without WAL, a writer needs it exclusively to change the
-file.  With WAL, the last connection does, to fold the log into the file when it closes."""
+"""SQLite's shared lock on the database.  While the backup holds it, no writer can change a database
+without WAL.  With WAL, the last connection to close cannot fold the log into the file."""
 FIRST_READER = Lock(123, 1)
-"""A reader's lock in the log's index.  It defers every checkpoint, except the last close's."""
+"""A reader's lock in the log's index.  It blocks checkpoints, except the one on the last close."""
 
 
 # -- copying ---------------------------------------------------------------------------------------
@@ -133,7 +133,7 @@ class _Sidecar(NamedTuple):
 
 
 class LastResort:
-    """Lets a pass lock a WAL database that has kept changing during the previous two passes."""
+    """Counts the passes that found a WAL database too busy to copy.  The third may lock it."""
 
     def __init__(self, announce: Callable[[str], None]) -> None:
         self._announce = announce
@@ -167,11 +167,12 @@ def copy_database(
     on_last_resort: Callable[[], None] | None = None,
     mirror: Mirror | None = None,
 ) -> Copy:
-    """Return a copy with every earlier commit, which needs no sidecar.  It may be damaged.
+    """Return a copy of a live database that has all commits so far, and needs no sidecar.
 
-    Raises OSError or sqlite3.Error.
+    The copy is not checked for damage.  Raises OSError or sqlite3.Error.
 
-    :param on_last_resort: If given, a WAL database that keeps changing is locked after this call.
+    :param on_last_resort: If given, a WAL database that keeps changing may be locked.  This is
+        called first.
     :param mirror: If given, it is updated, and the copy is a hard link to it.
     """
     # While the file is open, a replacement cannot get the number of its inode.

@@ -55,11 +55,11 @@ IDLE_SECONDS = 3600
 """How long a database keeps its mirror after its last change, unless it still has patches."""
 COMPARISON_SECONDS = 600
 RENEWAL_DELAY_SECONDS = 600
-"""How long a database must be unchanged before whole chunks replace its patches.  Doing that
-between two bursts of writes would store all the chunks that patches are meant to save."""
+"""How long a database must be unchanged before whole chunks replace its patches.  With less, each
+pause between writes would cost the uploads that patches are meant to avoid."""
 FREE_SPACE_DIVISOR = 4
 SYNC_BYTES = 8 << 20
-"""A new mirror is synced in such steps, because one large sync would stall the application."""
+"""A new mirror is synced in steps of this size, as one large sync would stall the application."""
 _BACKDATE_NS = 2 * 10**9
 """How far a mirror's mtime is set back, so that any other program's write changes it."""
 
@@ -89,9 +89,9 @@ class Mirror:
         """The SHA-256 of each chunk that has not been written to since it was hashed."""
         self.written = WrittenBlocks()
         self.is_checked = False
-        """Whether it has passed SQLite's check, and has since got only commits from the log."""
+        """Whether it has passed SQLite's check, and has since changed only by logged commits."""
         self._compared_at = 0.0
-        """When it was last compared with the whole database in order to be checked again."""
+        """The monotonic time of the last full comparison that was followed by SQLite's check."""
         self._audited_at = time.monotonic()
         self._log_header = b""
         """The log's header when the mirror was last compared with the whole database, or b""."""
@@ -110,13 +110,12 @@ class Mirror:
 
     @property
     def is_untouched(self) -> bool:
-        """Whether no other program has changed the mirror since the last pass."""
+        """Whether the mirror is as the last pass left it, so no other program has changed it."""
         with suppress(OSError):
             return version_of(os.lstat(self.path)) == version_of(self._status)
         return False
 
     def verify(self) -> None:
-        """Raise UnusableMirror if another program has changed or replaced the mirror."""
         found, expected = os.lstat(self.path), self._status
         if not os.path.samestat(found, expected) or found.st_mtime_ns != expected.st_mtime_ns:
             raise UnusableMirror("another program has changed the mirror")
@@ -134,7 +133,7 @@ class Mirror:
                     os.fsync(file.fileno())
 
     def link(self, path: str) -> Copy:
-        """Return a hard link to the mirror, without updating it from the database."""
+        """Create a hard link to the mirror at ``path``, and return it as a :class:`Copy`."""
         os.link(self.path, path)
         return Copy(path, self.size, [(0, self.size)], self.digests)
 
@@ -155,19 +154,22 @@ class Mirror:
         self._log_header = log_header
 
     def is_based_on(self, version: tuple[int, ...]) -> bool:
-        """Return whether the mirror has this version of the database, so its log may be enough."""
+        """Return whether the mirror was recently compared with this version of the live file."""
         applied = self._applied
         return not self.needs_comparison and applied is not None and applied.version == version
 
     def is_continued_by(self, log: str) -> bool:
-        """Return whether a log begins with the bytes that the mirror already has from it."""
+        """Return whether the file ``log`` begins with the bytes already applied to the mirror."""
         assert self._applied is not None
         return _digest_of(log, self._applied.log_size) == self._applied.log_digest
 
     def recover(
         self, copy: str, suffix: str, version: tuple[int, ...], heartbeat: Heartbeat
     ) -> None:
-        """Apply a copied log or journal to the mirror, of which ``copy`` is a hard link."""
+        """Apply the copied log or journal at ``copy + suffix`` to the mirror.
+
+        ``copy`` is a hard link to the mirror, and ``version`` identifies the live file's status.
+        """
         start = 0 if self._applied is None else self._applied.log_size
         applied = None
         if suffix == "-wal":
@@ -225,7 +227,7 @@ class Mirror:
             self.digests.pop((offset, CHUNK_BYTES), None)
 
     def _forget_end(self) -> None:
-        """Drop the digests at the mirror's end, where it may shrink and then grow with zeros."""
+        """Drop the cached hashes of chunks that are partial, or beyond the end of the mirror."""
         self.digests = {
             (offset, length): digest
             for (offset, length), digest in self.digests.items()
@@ -246,11 +248,11 @@ class Mirrors:
         return database not in self._mirrors or self._mirrors[database].needs_comparison
 
     def is_pausing(self, database: str) -> bool:
-        """Return whether a mirrored database has changed so recently that its patches stay."""
+        """Return whether a mirrored database changed too recently to consolidate its patches."""
         return database in self._mirrors and _is_large_and_busy(database, RENEWAL_DELAY_SECONDS)
 
     def begin_round(self, folders: Iterable[str], interval: float) -> None:
-        """Delete the mirrors that no busy database in ``folders`` needs, or that lack room."""
+        """Delete each mirror that lacks room, or whose database is idle or outside ``folders``."""
         self._is_enabled = interval < IDLE_SECONDS
         prefixes = tuple(folder + os.sep for folder in folders)
         for database, mirror in list(self._mirrors.items()):

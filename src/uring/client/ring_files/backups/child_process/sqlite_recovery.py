@@ -91,7 +91,10 @@ def _check_size(db: sqlite3.Connection, copy: str) -> Verdict | None:
 
 
 def _check_schema_table(db: sqlite3.Connection) -> Verdict | None:
-    """Tell a damaged schema from one that cannot be parsed, which gives the same error code."""
+    """Read the schema without parsing it.  Return None if that works, or else a verdict.
+
+    A schema that only this SQLite cannot parse would give the same error code as a damaged one.
+    """
     try:
         db.execute("SELECT sum(length(sql)) FROM sqlite_master")
     except _FAILURES as error:
@@ -160,7 +163,7 @@ class Changes(NamedTuple):
     ranges: set[tuple[int, int]]
     """The byte range in the database of each page that the log's frames contain."""
     end: int
-    """The offset in the log at which its last commit ends, or its header if it has none."""
+    """The offset in the log at which its last commit ends.  Without one, the header's size."""
 
 
 def is_restart(earlier: bytes, later: bytes) -> bool:
@@ -173,7 +176,7 @@ def is_restart(earlier: bytes, later: bytes) -> bool:
 
 
 def used_size(descriptor: int, header: bytes) -> int:
-    """Return how much of a log is in use.  The rest has old frames, whose salts differ."""
+    """Return how many bytes of a log are in use.  The rest is left from before its last rewind."""
     size = os.fstat(descriptor).st_size
 
     def is_unused(frame: int) -> bool:

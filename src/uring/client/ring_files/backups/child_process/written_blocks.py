@@ -48,14 +48,22 @@ class WrittenBlocks:
         return self._since.get((entry.size, entry.chunks))
 
     def note_stored(self, previous: Entry | None, entry: Entry) -> None:
-        """Track writes since ``entry``, and still since ``previous``, in case publishing fails."""
+        """Start tracking the blocks that are written after ``entry`` was stored.
+
+        Tracking also continues for ``previous``, the next pass's base if publishing ``entry``
+        fails.
+        """
         kept = None if previous is None else (previous.size, previous.chunks)
         self._since = {state: blocks for state, blocks in self._since.items() if state == kept}
         self._since[entry.size, entry.chunks] = set()
         self.has_patches = bool(entry.patches)
 
     def digest_of(self, mirror: FileIO, size: int, heartbeat: Callable[[], None]) -> str:
-        """Return the mirror's :class:`FileDigest`, from the written blocks.  Raises MissedWrite."""
+        """Return the mirror's checksum, updated by reading only the blocks that were written.
+
+        Raises MissedWrite if ``needs_audit`` is set, and reading the whole mirror gives another
+        one.
+        """
         if (digest := self._digest) is None:
             digest = self._digest = FileDigest.of(mirror, heartbeat)
         else:

@@ -8,8 +8,6 @@ After any failure of a conditional PUT, the store reads the object.  Its own byt
 other bytes mean that another worker was faster, and no object means a retry.
 """
 
-from __future__ import annotations
-
 import errno
 import math
 import os
@@ -141,7 +139,7 @@ class BucketStore(Store):
 
 
 class BucketStaging:
-    """Uploads chunks under their final names.  A later pass can reuse them, so they stay."""
+    """Stages chunks by uploading them under their final names.  They stay if the pass fails."""
 
     _manifest: tuple[str, bytes]
 
@@ -172,7 +170,7 @@ class BucketStaging:
 
 
 def _in_turn(window: Window, name: str, size: int) -> AbstractContextManager[float]:
-    """Wait until a transfer may start.  The header and the progress records never have to wait."""
+    """Return a context that waits for room in ``window``, if ``name`` is a vnode's file."""
     return window.transferring(size) if "/" in name else nullcontext(0)
 
 
@@ -322,20 +320,19 @@ class Stalled(BucketError):
 
 
 class Window:
-    """Limits the bytes being uploaded, or downloaded, at a time.  One transfer can always run."""
+    """Limits the total bytes of parallel transfers.  A single transfer may exceed the limit."""
 
     def __init__(self, limit: float) -> None:
         self._limit = limit
         self._running = 0
         self._finished = 0
-        """The bytes of all successful transfers so far."""
         self._waiting: deque[object] = deque()
         self._outage: BucketError | None = None
         self._changed = threading.Condition()
 
     @contextmanager
     def transferring(self, size: int) -> Iterator[float]:
-        """Wait for room.  Yield the link's recent bytes per second, or 0 if they are unknown."""
+        """Wait until ``size`` fits in the limit.  Yield the recent bytes per second, or 0."""
         with self._changed:
             self._wait_for_room(size)
             self._running += size
@@ -381,7 +378,7 @@ class Window:
             self._changed.notify_all()
 
     def _adapt(self, carried: int, seconds: float) -> None:
-        """Set the limit on parallel bytes from a transfer's rate.  A quick one never lowers it."""
+        """Adapt the limit to the measured rate.  Only a slow transfer can lower it."""
         limit = carried * TARGET_SECONDS / max(seconds, TARGET_SECONDS / GROWTH)
         self._limit = max(limit, NARROWEST_BYTES if seconds > TARGET_SECONDS else self._limit)
 

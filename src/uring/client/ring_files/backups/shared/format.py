@@ -41,7 +41,7 @@ from uring.core.recipes.stored_json import decode
 FORMAT = 1
 CHUNK_BYTES = 1 << 20
 PATCH = -1
-"""The offset that marks a chunk as a patch.  A reader without patches rejects it as invalid."""
+"""The offset that marks a chunk as a patch.  Releases that predate patches reject it as invalid."""
 TENURE_GAP_SECONDS = 0.002
 """The least time between two tenures, so that ``--before`` can choose either despite clock skew."""
 PROGRESS_SECONDS = 10.0
@@ -52,8 +52,6 @@ type _Time = Annotated[float, Meta(ge=0, le=1e11)]
 
 
 class Header(Struct, frozen=True):
-    """Identifies a backup and its ring."""
-
     format: int
     id: Annotated[str, Meta(max_length=64)]
     ring: str
@@ -65,7 +63,7 @@ class Header(Struct, frozen=True):
 
 
 class Memory(Header, frozen=True, kw_only=True):
-    """The copy of the header in a worker's directory, with the backup's location as ``folder``."""
+    """The header's copy in a worker's directory.  Its ``folder`` is the backup's path or URL."""
 
     folder: bytes
 
@@ -110,7 +108,7 @@ class Entry(Struct, frozen=True, omit_defaults=True, gc=False):
     is_deleted: bool = False
     """Whether this independent file is deleted, but kept as a database may still refer to it."""
     checked_at: _Time | None = None
-    """If this copy of a database was not checked for damage, the time of the last one that was."""
+    """If SQLite's check was skipped for this database, the time of the last state that had one."""
     digest: str = ""
     """If the entry has patches, a checksum of the whole file; see :class:`FileDigest`."""
 
@@ -130,8 +128,6 @@ class Owner(NamedTuple):
 
 
 class Manifest(Struct, frozen=True, omit_defaults=True):
-    """One state of a vnode: all of its files and subfolders."""
-
     backup: str
     vnode: int
     number: int
@@ -152,15 +148,14 @@ class Manifest(Struct, frozen=True, omit_defaults=True):
     """How many seconds the clock by which states expire (:class:`BackupClock`) was behind
     ``time``."""
     predecessors: dict[int, _Time | None] | None = None
-    """In a bucket, the earlier manifests' numbers and times.  Any other manifest is a stray."""
+    """In a bucket, the earlier manifests' times, by number.  An older one not listed is a stray."""
     adopted_at: _Time = 0.0
-    """When the owner's root got its first sequence number, or 0.  It tells one disk from
-    another."""
+    """When the owner's root got its first sequence number, or 0.  This identifies the disk."""
     is_renewal: bool = False
     """Whether it has the previous manifest's files, and only replaces patches with whole chunks."""
 
     def follows(self, number: int, time: float) -> bool:
-        """Return whether that manifest is this one or a predecessor, as opposed to a stray."""
+        """Return whether ``number`` and ``time`` identify this manifest or a predecessor."""
         if number == self.number:
             return time == self.time
         if self.predecessors is None:
@@ -169,7 +164,7 @@ class Manifest(Struct, frozen=True, omit_defaults=True):
 
     @property
     def moment(self) -> float:
-        """The manifest's time, or its tenure's start if a slow clock has made that later."""
+        """The state's time: ``time``, or ``owned_since`` if that is later."""
         return max(self.time, self.owned_since)
 
     @property
@@ -203,9 +198,8 @@ class Progress(Struct, frozen=True):
     """When the record was written.  It shows that the worker runs, even if all passes fail."""
     lag: float = 0.0
     sequence: _Count = 0
-    """The record's sequence number, or 0 if it has none."""
     keeps_days: bool = False
-    """Whether the worker has no ``backup_keep``, so a full backup may delete its daily states."""
+    """Whether the worker's old states may expire early in a full backup (no ``backup_keep``)."""
 
     @property
     def has_clock(self) -> bool:
@@ -221,11 +215,11 @@ class DiskSequence(Struct, frozen=True):
     adopted_at: _Time
     """When this root got its first sequence number.  It tells one disk from another."""
     was_damaged: bool = False
-    """Whether the root needed a new sequence number because this file was damaged."""
+    """Whether the root's previous file with this record was damaged, so its number was lost."""
     is_explained: bool = False
-    """Whether the root lacked a sequence number because of a restore or an operator's choice."""
+    """Whether a restore or an operator's choice explains why the root had no sequence number."""
     has_replaced_files: bool = False
-    """Whether this root has continued a vnode that another disk of the worker had backed up."""
+    """Whether a vnode's previous manifest was from another disk of this worker, with its token."""
     overtaken_at: _Time | None = None
     """The time of the progress record that has revealed a clone of this disk, if one has."""
 
@@ -279,7 +273,7 @@ class _Format(Struct):
 
 
 def read_header(store: Store) -> Header | None:
-    """Return None if the folder or the bucket exists, but has no backup."""
+    """Return the backup's header, or None if the store exists but has no backup."""
     try:
         content = store.read(HEADER_NAME)
     except FileNotFoundError:
@@ -315,7 +309,7 @@ def check_ring(backup: str, header: Header, ring: str) -> None:
 class Fence(NamedTuple):
     """An empty object in a bucket, which pruning deletes before it deletes any manifest.
 
-    While it exists, nothing has been pruned, so a manifest that was just created is no stray.
+    While it exists, nothing has been pruned since it was stored, so a new manifest is no stray.
     Testing for it is cheaper than listing a large vnode after each pass.
     """
 
@@ -325,7 +319,7 @@ class Fence(NamedTuple):
 
 
 class Listed(NamedTuple):
-    """The files of a vnode in the backup.  ``chunks`` and ``staged`` give each one's manifest."""
+    """A vnode's files in the backup.  ``chunks`` and ``staged`` map names to manifest numbers."""
 
     manifests: list[int]
     chunks: dict[str, int]
@@ -333,11 +327,10 @@ class Listed(NamedTuple):
     length: int = 0
     """How many names the store has returned."""
     fence: Fence | None = None
-    """The :class:`Fence` that was stored just before this listing, if any."""
+    """The fence (an object that any pruning deletes) stored just before this listing, if any."""
 
     @property
     def newest(self) -> int:
-        """The highest number of a manifest, or 0 if there is none."""
         return self.manifests[-1] if self.manifests else 0
 
 
@@ -360,7 +353,7 @@ class VnodeFolder:
         return listed
 
     def delete(self, names: Iterable[str]) -> None:
-        """Delete files in parallel, but staged ones first, so that nobody can publish them."""
+        """Delete files in parallel.  Staged ones go first, so no paused worker publishes them."""
         for _, group in groupby(sorted(names, key=_is_staged, reverse=True), _is_staged):
             for _ in self.store.transfers.map(self.store.delete, map(self._name_of, group)):
                 pass
@@ -389,7 +382,7 @@ class VnodeFolder:
         return self.store.modified_at(self._name_of(manifest_name(number)))
 
     def read_manifest(self, number: int) -> Manifest:
-        """Raises DamagedBackup, or FileNotFoundError if the manifest was pruned."""
+        """Return a manifest.  Raises DamagedBackup, or FileNotFoundError if it was pruned."""
         path = self.manifest_path(number)
         content = _intact_content(self.store.read(self._name_of(manifest_name(number))))
         if content is None:
@@ -402,7 +395,7 @@ class VnodeFolder:
         return manifest
 
     def read_chunk(self, chunk: Chunk) -> bytes:
-        """Raises DamagedBackup, or another BackupError if the chunk may be intact."""
+        """Return a chunk's data.  Raises DamagedBackup, or BackupError for an I/O error."""
         path = f"{self.path}/{chunk.name}"
         try:
             data = self.store.read(self._name_of(chunk.name))
@@ -437,7 +430,7 @@ class BackupFolder:
         return self._read_progress(_progress_name(worker))
 
     def add_progress(self, progress: Progress, previous: Progress | None = None) -> None:
-        """Write a progress record, and keep the passes of ``previous`` for the vnodes it lacks."""
+        """Write ``progress``.  Vnodes that it does not list keep their pass from ``previous``."""
         passes = progress.passes if previous is None else previous.passes | progress.passes
         self.store.write(_progress_name(progress.worker), seal(replace(progress, passes=passes)))
 

@@ -1,7 +1,5 @@
 """Tells a folder's path from a bucket's URL.  A worker can import this without either store."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable
@@ -24,7 +22,7 @@ def is_bucket(location: str) -> bool:
 
 
 def locate(backup: str) -> str:
-    """Return an absolute path, or a normalized URL.  Errors never repeat a URL's secrets."""
+    """Return a backup's absolute path or normalized URL.  No error quotes a URL's secrets."""
     if is_bucket(backup.strip().lower()):
         return _check_url(backup.strip()[len(SCHEME) :].rstrip("/"))
     if is_bucket(backup.lstrip(" \"'")):

@@ -21,36 +21,29 @@ class Open(Message, frozen=True):
     """Begins a round: the child checks that it may write to the backup, and replies Opened."""
 
     ring: str
-    """The ring's name."""
     size: int
-    """The ring's number of vnodes."""
     worker: str
-    """This worker's name."""
     interval: float
-    """The seconds between two rounds."""
     patterns: Patterns
-    """The worker's ``backup_exclude`` and ``backup_independent``."""
     lineages: frozenset[int] = frozenset()
     """The IDs by which the ring is known.  The backup's header must have one of them."""
     cluster: str = ""
-    """The ID of the cluster in which the ring is now."""
     was_restored: bool = False
     """Whether the ring has ever belonged to another cluster."""
     peer_ids: frozenset[str] = frozenset()
     """The IDs of the backups that the ring's other workers report."""
     unknown: list[int] = []
-    """The vnodes whose backup's age the worker does not know yet, and wants to be told."""
+    """The vnodes for which the worker asks up to what time they are backed up."""
     owners: dict[int, Owner] = {}
     """Each served vnode's owner, so that the child can read their manifests in parallel."""
     peer: str = ""
     """Another worker whose sequence number the child should read from the backup, or ""."""
     may_skip: dict[int, list[str]] = {}
-    """The vnodes that need no pass if they are unchanged, each with the worker's mapped files."""
+    """The vnodes that need no pass if unchanged, each with its files that are memory-mapped."""
 
 
 class Opened(Message, frozen=True):
     id: str
-    """The backup's ID, from its header."""
     complete_at: dict[int, float]
     """For the vnodes of ``Open.unknown``, the Unix time up to which they are backed up."""
     is_local: bool = False
@@ -67,24 +60,21 @@ class Stage(Message, frozen=True):
     """Runs a pass, up to but not including its publishing.  The reply is :class:`Staged`."""
 
     vnode: int
-    """The number of the vnode to back up."""
     owner: Owner
-    """The worker, token and lease that the new manifest records."""
     began: float
-    """The Unix time at which the pass began.  A complete pass has all earlier writes."""
+    """The Unix time at which the pass began.  If complete, it covers all writes before then."""
     began_empty: bool
-    """Whether the served vnode's folder was missing and was created, so its files were lost."""
+    """Whether the vnode has lost its files: its folder went missing while it was served."""
     mapped: list[str]
     """The files that the worker has mapped for writing.  Their timestamps can miss a change."""
     is_in_doubt: bool = False
-    """Whether the vnode's last manifest has failed to be published, but could still appear."""
+    """Whether publishing the vnode's last manifest has failed, though a late PUT may create it."""
 
 
 class Staged(Message, frozen=True):
     number: int
-    """The number of the manifest that lists the vnode's files."""
     is_new: bool
-    """Whether the manifest must be published.  If nothing has changed, it exists already."""
+    """Whether a new manifest awaits publishing.  If False, the previous one is still current."""
     stale: str
     """The first file that could not be copied, with the reason, or ""."""
     damage: str
@@ -117,18 +107,15 @@ class Identify(Message, frozen=True):
 
 class Identified(Message, frozen=True):
     header: Header | None
-    """The backup's header, or None if the store has no backup."""
 
 
 class Download(Message, frozen=True):
     """Downloads a vnode's files for a swap, and needs no Open.  The reply is :class:`Done`."""
 
     ring: str
-    """The ring's name, which the backup's header must have."""
     lineages: frozenset[int]
     """The IDs by which the ring is known.  The backup's header must have one of them."""
     load: Load
-    """The vnode, and the order that says which state to load."""
     upcoming: list[Load]
     """The loads that will follow, which the child may download in advance."""
     patterns: Patterns = Patterns()
@@ -139,27 +126,23 @@ class CheckUnlocked(Message, frozen=True):
     """Fails if a process has a lock on one of a vnode's files.  The reply is :class:`Done`."""
 
     vnode: int
-    """The vnode in whose folder the files are."""
     names: list[str]
-    """The files' paths within the vnode's folder, percent-encoded."""
 
 
 class Done(Message, frozen=True):
     warning: str = ""
-    """A fault that has not failed a pass, for the worker's log, or ""."""
+    """An error that did not make a pass fail, for the worker's log, or ""."""
     sequence: int = 0
-    """The sequence number of the progress record that was written, or 0."""
     notice: str = ""
     """A message that says why a clone of the disk could go unnoticed, or ""."""
 
 
 class Failed(Message, frozen=True):
     reason: str
-    """The error's message."""
     steps: tuple[str, ...] = ()
     """The commands that an operator can choose from, if a clone of the disk was noticed."""
     is_refusal: bool = False
-    """Whether an order cannot be carried out, so that retrying it would not help."""
+    """Whether the request was for an order that is refused for good, so a retry would not help."""
 
     def as_error(self) -> BackupError:
         if self.is_refusal:
@@ -175,10 +158,9 @@ class Working(Message, frozen=True):
 
 
 class Locking(Message, frozen=True):
-    """Says that the child will lock a database, so the worker can warn even if it kills it."""
+    """Sent before the child locks a busy database, so the worker can warn even if it then hangs."""
 
     path: str
-    """The database's path within the root."""
 
 
 Request = Open | Stage | Publish | Flush | StoreProgress | Identify | Download | CheckUnlocked

@@ -131,5 +131,4 @@ def check_backup_options(
 
 
 def overlap(one: str, other: str) -> bool:
-    """Return whether one of two absolute paths contains the other."""
     return Path(one).is_relative_to(other) or Path(other).is_relative_to(one)

@@ -38,10 +38,10 @@ def read_patch(patch: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 class FileDigest:
-    """The SHA-256 of the CRC-32 of each block of a file.
+    """A file's checksum: the SHA-256 of the list of its blocks' CRC-32 values.
 
-    Blocks can be replaced in any order.  So a pass reads only those that have changed, and a check
-    needs no room to assemble the file.
+    It can be updated block by block, in any order.  So a pass reads only the changed blocks, and a
+    backup can be verified without assembling the file on disk.
     """
 
     def __init__(self, size: int) -> None:
@@ -62,7 +62,7 @@ class FileDigest:
         self._checksums = self._checksums[:length].ljust(length, b"\0")
 
     def update(self, offset: int, data: bytes) -> None:
-        """Recompute the checksums of the whole blocks that ``data`` covers, from ``offset`` on."""
+        """Recompute the checksums of the blocks in ``data``, which belongs at ``offset``."""
         view = memoryview(data)
         checksums = b"".join(
             zlib.crc32(view[start : start + BLOCK_BYTES]).to_bytes(_CHECKSUM_BYTES)

@@ -75,7 +75,7 @@ LAST_INTACT = math.inf
 
 
 class Loss(NamedTuple):
-    """A tenure began with ``files`` files missing.  ``state`` is the last one that has them."""
+    """Says that ``files`` files were missing when a tenure began, but are in state ``state``."""
 
     files: int
     state: int
@@ -101,7 +101,7 @@ class Choice(NamedTuple):
     """The files that could not be copied and have no earlier copy either, with the reasons."""
     losses: list[Loss]
     damage: list[str]
-    """The errors from reading the vnode's other manifests."""
+    """The errors of the vnode's damaged manifests, which were skipped."""
     moment: float
     damaged_databases: dict[str, Damage]
     unchecked_databases: int
@@ -110,7 +110,7 @@ class Choice(NamedTuple):
     good_states: Mapping[str, int] = {}
     """For each damaged database, the last kept state in which a check has found it intact."""
     passed_over: int | None = None
-    """The number of a later state that was skipped although a wrong clock dates it earlier."""
+    """A state that was not chosen: its time is before the limit, but its tenure began after it."""
 
 
 def read_states(folder: VnodeFolder) -> Iterator[Manifest | DamagedBackup]:
@@ -145,7 +145,7 @@ def read_states(folder: VnodeFolder) -> Iterator[Manifest | DamagedBackup]:
 
 
 def read_newest(folder: VnodeFolder, passes: Sequence[Pass], skips_damaged: bool) -> Manifest:
-    """Return the vnode's newest manifest.  Only ``skips_damaged`` lets it be an earlier one."""
+    """Return the vnode's newest manifest, or with ``skips_damaged``, its newest intact one."""
     if skips_damaged:
         return choose(folder, passes, LAST_INTACT)[0]
     found = next(read_states(folder), _no_manifest(folder))
@@ -168,7 +168,7 @@ def list_states(folder: VnodeFolder, passes: Sequence[Pass]) -> tuple[list[Choic
 
 
 def _moment_of(manifest: Manifest) -> float:
-    """Return the time for ``--before``.  Ignore a tenure's start that lies in the future."""
+    """Return a state's time: ``manifest.moment``, unless its tenure begins in the future."""
     return manifest.time if manifest.owned_since > time.time() else manifest.moment
 
 
@@ -191,7 +191,7 @@ def overtaken() -> BackupError:
 def too_old(
     backup: BackupFolder, found: float | None, promised: float, has_damage: bool
 ) -> BackupError:
-    """Return the error for a backup that ends earlier than the operator's command has shown."""
+    """Return the error for a backup that ends at ``found``, before the ``promised`` time."""
     reach = "has no complete state" if found is None else f"ends at {local_time(found)}"
     cause = "has a damaged progress file, or is" if has_damage else "is"
     command = ring_command("recover", backup.header.ring, "--from", backup.path)
@@ -207,8 +207,8 @@ def choose(
 ) -> tuple[Manifest, Choice]:
     """Return the newest manifest, or the last one before ``before``, or the one with ``number``.
 
-    Read ``passes`` before the call, or a newer one would look like a lost manifest.  Raises
-    BackupError.
+    The :class:`Choice` summarizes that state.  ``passes`` must come from progress records that were
+    read before the call, or a newer pass would suggest a lost manifest.  Raises BackupError.
     """
     limit = math.inf if before is None else before
     wants_newest = before is None and number is None
@@ -392,7 +392,7 @@ class Reader:
         replace_file(os.path.join(root, RESTORED_NAME), record.encode().encode())
 
     def restore(self, vnode: int, root: str, skips_damaged: bool = False) -> Choice:
-        """Write a vnode's files into its folder in ``root``, and return once they are durable."""
+        """Restore a vnode's files durably under ``root``.  Return a summary of the state used."""
         folder = self.backup.vnode(vnode)
         target = os.path.join(root, str(vnode))
         for _ in range(ATTEMPTS):
@@ -413,7 +413,7 @@ class Reader:
         self.write_ordered(self.read_ordered(vnode, order, groups), order, target)
 
     def write_ordered(self, manifest: Manifest, order: Order, target: str) -> None:
-        """Write an order's files into an empty folder.  Fail if the disk would get too full."""
+        """Write a manifest's files into the empty folder ``target``.  Fail if space is short."""
         folder = self.backup.vnode(manifest.vnode)
         entries = manifest.entries.values()
         size = sum(min(each.size, len(each.chunks) * CHUNK_BYTES) for each in entries)
@@ -430,12 +430,12 @@ class Reader:
             raise DamagedBackup(f"{name}: {error}")
 
     def check_order(self, vnode: int, order: Order, groups: Patterns = NO_PATTERNS) -> list[str]:
-        """Return the damage that :meth:`download` would find."""
+        """Verify the files that an order would load, and return an error text for each damage."""
         manifest = self.read_ordered(vnode, order, groups)
         return self._verify(self.backup.vnode(vnode), manifest, {})
 
     def read_ordered(self, vnode: int, order: Order, groups: Patterns = NO_PATTERNS) -> Manifest:
-        """Return a manifest with only the entries that an order loads, less excluded files."""
+        """Return the manifest that an order chooses, with only the entries that it loads."""
         folder = self.backup.vnode(vnode)
         if not order.manifest:
             return self._read_newest(folder, order)
@@ -451,7 +451,7 @@ class Reader:
         return replace(manifest, entries=entries)
 
     def _read_newest(self, folder: VnodeFolder, order: Order) -> Manifest:
-        """Return the newest manifest.  Raises BackupError if it is older than the order expects."""
+        """Return the newest manifest.  Raises BackupError if it ends before the order's time."""
         promised = order.complete_at or 0
         for is_repeated in False, True:
             if is_repeated:  # an idle vnode's time may have risen since this reader was created
@@ -530,7 +530,7 @@ class Reader:
                 yield f"{name}: {faults[chunk.name]}"
 
     def _transfer(self, folder: VnodeFolder, chunk: Chunk, path: str | None = None) -> str:
-        """Verify a chunk, and write it to its file, if there is one.  Return its damage, or ""."""
+        """Verify a chunk, and write it to ``path`` if given.  Return an error text, or ""."""
         try:
             data = self._read(folder, chunk)
         except DamagedBackup as error:
@@ -552,7 +552,7 @@ class Reader:
     def _read_in_order(
         self, folder: VnodeFolder, chunks: Sequence[Chunk], size: int
     ) -> Iterator[tuple[int, bytes]]:
-        """Yield each offset and data to write to a file of that size.  Raises DamagedBackup."""
+        """Download the chunks, and yield the writes (offset, data) that rebuild their file."""
         for batch in batched(chunks, _READ_AHEAD_CHUNKS, strict=False):
             contents = list(folder.store.transfers.map(partial(self._read, folder), batch))
             for chunk, content in zip(batch, contents, strict=True):
@@ -576,7 +576,10 @@ class Reader:
     def _write(
         self, folder: VnodeFolder, manifest: Manifest, target: str, skips_damaged: bool
     ) -> dict[str, str]:
-        """Write a state's files, and return the damaged ones, or the first if none is skipped."""
+        """Write a state's files under ``target``, and return the error of each damaged file.
+
+        Unless ``skips_damaged`` is set, it stops at the first one.
+        """
         damaged = {}
         paths = _paths_of(folder, manifest, target)
         files = {name: manifest.entries[name] for name in manifest.files}
@@ -626,7 +629,7 @@ def _without(choice: Choice, manifest: Manifest, damaged: Mapping[str, str]) -> 
 
 
 def _newest_first(entries: Mapping[str, Entry]) -> list[tuple[str, Chunk]]:
-    """Return each file's chunks, the newest first, because pruning deletes those soonest."""
+    """Return all (file name, chunk) pairs, newest first, as pruning deletes new chunks soonest."""
     chunks = [(name, chunk) for name, entry in entries.items() for chunk in entry.chunks]
     return sorted(chunks, key=lambda each: -each[1].number)
 
@@ -664,7 +667,7 @@ def activity_of(backup: BackupFolder, progress: Collection[Progress]) -> str:
 
 
 def _without_new_fields(progress: Progress) -> bytes:
-    """Encode a record without two fields, so that every release computes the same hash."""
+    """Encode a record without the fields that older releases lack, so all get the same hash."""
     fields = asdict(progress)
     del fields["sequence"], fields["keeps_days"]
     return seal(fields)
@@ -675,7 +678,8 @@ def silence_needed(
 ) -> float:
     """Return how many seconds without a new progress record prove that no worker is running.
 
-    A record outlives its worker, so only the intervals of the vnodes' last writers count.
+    That depends on their intervals.  A removed worker's record stays, so only those workers count
+    that wrote some vnode's newest manifest.
     """
     waits = {
         each.worker: max(SILENT_SECONDS, SILENT_INTERVALS * (each.interval or usual_interval))

@@ -14,8 +14,6 @@ from uring.core.recipes.rings.orders import Order
 
 
 class Tree(NamedTuple):
-    """The content of a vnode's folder, as paths within it."""
-
     files: Set[str] = frozenset()
     folders: Set[str] = frozenset()
     is_database: Callable[[str], bool] = lambda path: False
@@ -39,7 +37,7 @@ class Tree(NamedTuple):
 
 
 class Selection(NamedTuple):
-    """What a rollback replaces: the matches of ``--file``, or all, less what ``groups`` exclude."""
+    """The files that a rollback replaces: those matching ``patterns`` (or all), unless excluded."""
 
     patterns: tuple[str, ...] = ()
     groups: Patterns = Patterns()
@@ -65,7 +63,7 @@ class Selection(NamedTuple):
         return selected - _parents(current.paths - selected)
 
     def find_obstacles(self, current: Tree, incoming: Tree) -> set[str]:
-        """Return the paths that stay, but clash with an incoming one or would get its sidecar."""
+        """Return the paths that a swap must keep, but that clash with an incoming file."""
         staying = current.paths - self.outgoing(current, incoming)
         shared_folders = current.folders & incoming.folders
         leaders = {self._leader_of(it, current, incoming) for it in incoming.files}
@@ -97,9 +95,9 @@ class Selection(NamedTuple):
         return {*files, *filter(self.includes, tree.folders)}
 
     def _leader_of(self, path: str, tree: Tree, incoming: Tree) -> str:
-        """Return the path that decides whether a file is selected: its database, or its own.
+        """Return the database if ``path`` is its sidecar, or else ``path``.
 
-        An old log would corrupt a restored database, so it leaves even if its own database is gone.
+        Both are selected together, because an old log would corrupt a restored database.
         """
         database = database_of(path)
         if not database:

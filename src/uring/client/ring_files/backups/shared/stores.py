@@ -4,8 +4,6 @@ Only a :class:`Store` calls the file system or S3 for a backup.  ``bucket_store.
 implementation, and ``location.py`` chooses between the two.
 """
 
-from __future__ import annotations
-
 import errno
 import math
 import os
@@ -55,9 +53,9 @@ class Store(ABC):
     remember_seconds = 0.0
     """How long a vnode's owner may cache a listing or a manifest from this store."""
     prune_seconds = 0.0
-    """How often a vnode that keeps changing is pruned."""
+    """The seconds between two prunings of a changing vnode.  0 means after each new manifest."""
     page_names = math.inf
-    """How many names one request of a listing returns."""
+    """The most names that one listing request returns."""
     advice: str
     """What an error message tells the operator to check if the backup is not found."""
 

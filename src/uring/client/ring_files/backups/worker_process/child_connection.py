@@ -55,7 +55,6 @@ class Child:
         return not self._is_killed and self._has_process()
 
     def start(self) -> None:
-        """Start a process in place of the previous one.  Raises BackupError."""
         self.close()
         if self._has_process():
             raise self._hanging()  # each further process would hang in the kernel, too
@@ -71,7 +70,7 @@ class Child:
             raise BackupError(f"its child process cannot be started: {error}") from error
 
     def call[R: Message](self, request: Request, kind: type[R]) -> R:
-        """Send a request, and wait for its reply, which is of that kind.  Raises BackupError."""
+        """Send a request, and return the reply, whose class is ``kind``.  Raises BackupError."""
         assert self._socket_and_replies is not None
         connection, replies = self._socket_and_replies
         reply: Reply = Working(holds_database=False)

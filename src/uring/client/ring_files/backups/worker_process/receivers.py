@@ -1,7 +1,7 @@
 """Holds a move back until its target writes to the same backup as the vnode's current owner.
 
-The owner deletes its files after a move, so the vnode's later writes would be in no backup.  While
-a backup is unreachable, a worker counts as writing to the one that its directory remembers.
+Otherwise, the vnode's writes after the move would be missing from that backup.  While a backup is
+unreachable, a worker counts as writing to the one that its directory remembers.
 """
 
 import math
@@ -31,7 +31,7 @@ def writes_to(report: WorkerReport | None, backup: str) -> bool:
 
 
 class Receivers:
-    """Tells which workers may receive this one's vnodes: those with the same backup.
+    """Tells which workers may receive this worker's vnodes: those with the same backup.
 
     :param get_backup: Returns this worker's backup's ID, "" if it has none, or None if unknown.
     """
@@ -51,7 +51,6 @@ class Receivers:
 
     @property
     def poll_seconds(self) -> float:
-        """How soon :meth:`review` should be called again."""
         if not self._waiting_since:
             return math.inf
         waited = self._resources.runtime.seconds() - max(self._waiting_since.values())
