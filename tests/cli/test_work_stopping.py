@@ -1,15 +1,20 @@
 """Work moves only when all of its command's processes are gone, and they never outlive a lease."""
 
+import os
 import signal
 from pathlib import Path
 from subprocess import PIPE, Popen
+from unittest.mock import patch
 
 from tests.cli.work_support import FORKING, SLEEP, STUBBORN, WorkTestCase
 from tests.platforms.features import needs_procfs, needs_witness
 from tests.selection import slow
 from tests.support.programs import is_alive, paused
 from tests.support.waiting import WAIT_SECONDS
+from uring.cli import command_under_lock
 from uring.cli.child_guard import Guard
+from uring.cli.command_job import CommandJob
+from uring.cli.command_under_lock import BackgroundCommands
 from uring.client.witness.program import seconds
 
 GUARD = "uring.cli.child_guard"
@@ -186,3 +191,26 @@ class LostLeaseTests(WorkTestCase):
             if each.lease:
                 self.client.delete(each.key)
         self.assertKilledEarly(shells)
+
+
+@slow
+class OutdatedDeadlineTests(WorkTestCase):
+    """After a pause, the guard may have missed a renewal that kept the lease valid."""
+
+    def test_run_that_the_guard_has_killed_is_repeated_instead_of_failing(self):
+        real, tokens = command_under_lock._kill_time, []
+
+        def kill_time(holder, ttl):
+            tokens.append(holder.token)
+            is_outdated = holder.token == tokens[0] and self.notes()
+            return seconds() if is_outdated else real(holder, ttl)
+
+        self.patch(command_under_lock, "_kill_time", kill_time)
+        script = f'note start; [ $(wc -l < "$JOURNAL") -gt 1 ] || {SLEEP}; note done'
+        commands = BackgroundCommands(self.shell(script)[1:], ttl=10, kill_after=1)
+        with patch.dict(os.environ, JOURNAL=str(self.log)), commands.guard:
+            self.timers.set("a", after=0)
+            self.timers.start(CommandJob("sh", commands.run, keep_output=False).attempt)
+            self.wait_for("done")
+            self.timers.stop()
+        self.assertEqual(self.notes(), ["start", "start", "done"])

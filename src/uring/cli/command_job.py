@@ -9,13 +9,14 @@ from typing import Any
 import click
 import msgspec
 
-from uring.cli.command_under_lock import Holder, Output
+from uring.cli.command_under_lock import Holder, KilledWhilePaused, Output
 from uring.cli.exit_codes import BY_SIGNAL, Stop
 from uring.cli.output_tail import OutputTail
 from uring.cli.parameter_types import Duration
 from uring.cli.with_client import on_signals
 from uring.client.internal import await_interrupted_jobs, hand_over_runs
 from uring.client.jobs.lifecycle import Service
+from uring.client.jobs.retry_options import Snooze
 from uring.client.sync import Run
 from uring.client.wrappers import core_of
 from uring.utils.inputs.escaping import printable
@@ -142,6 +143,9 @@ class CommandJob:
             with tail.pipes() if self._keep_output else nullcontext((None, None)) as output:
                 code = self._execute(holder, variables, output)
         except Stop as error:
+            if isinstance(error, KilledWhilePaused) and isinstance(holder, Run):
+                logging.getLogger("uring.client").warning(error.message)
+                raise Snooze(0) from None  # this is not the job's failure
             raise CommandFailed(error.message) from None
         return code, tail.text
 

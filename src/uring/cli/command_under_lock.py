@@ -8,6 +8,7 @@ import shutil
 import signal
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
+from math import inf
 from mmap import mmap
 from queue import Empty, SimpleQueue
 from subprocess import DEVNULL, Popen
@@ -18,7 +19,7 @@ from uring.cli.child_guard import Guard
 from uring.cli.exit_codes import NOT_EXECUTABLE, Stop, code_of_process
 from uring.cli.processes import PROCESS_TABLE, Processes, ProcessTree, Sessions
 from uring.client.internal import exclusive_until
-from uring.client.witness.program import MARGIN, is_from_terminal
+from uring.client.witness.program import MARGIN, is_from_terminal, seconds
 from uring.client.wrappers import core_of
 from uring.utils.runtime import threaded
 
@@ -40,6 +41,10 @@ The next holder has to wait for that long if the command ignores SIGTERM.
 _EXITED = -1
 _LOST = -2
 _SIGNAL_SECONDS = 0.5
+
+
+class KilledWhilePaused(Stop):
+    """The guard has killed the command, but the lease has turned out to be still valid."""
 
 
 def run_command(
@@ -161,7 +166,12 @@ def _supervise(
 ) -> int:
     """Wait for ``child``, or stop it when ``held`` is lost.  Return once its processes are gone."""
 
+    deadline = inf
+    was_late = False
+
     def kill_by() -> float:
+        nonlocal deadline, was_late
+        was_late |= seconds() >= deadline
         deadline = _kill_time(held, ttl)
         guard.set_deadline(child.pid, deadline)  # in case this process is killed, or is late
         return deadline
@@ -186,6 +196,9 @@ def _supervise(
         code = child.wait()
         processes.kill()
         guard.forget(child.pid)
+    if code == -signal.SIGKILL and held.is_held and (was_late or seconds() >= deadline):
+        text = "the command was killed, because uring was paused until its lease could have expired"
+        raise KilledWhilePaused(code_of_process(code), text)
     return code_of_process(code)
 
 
