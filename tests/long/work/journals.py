@@ -12,9 +12,22 @@ class SetJournals(ItemJournals):
     def __init__(self, directory, name):
         self.absences = defaultdict(list)
         """When each worker was paused or dead, and until when it may still suffer from that."""
+        self._restarts = {}
         self.name, self._folder = name, directory / name
         self._folder.mkdir()
         super().__init__(self._folder)
+
+    def add(self, item, found):
+        """A command that the guard has killed during a pause restarts with the same token."""
+        known = self.tenures[item].get(found.token, found)
+        is_restart = known.worker == found.worker and known.end < found.begin
+        if is_restart and self._was_absent(found.worker, known.end):
+            self._restarts[item, found.token, found.begin] = known.begin
+        found.begin = self._restarts.get((item, found.token, found.begin), found.begin)
+        super().add(item, found)
+
+    def _was_absent(self, worker, moment):
+        return any(begin <= moment <= end for begin, end in self.absences[worker])
 
     def _notes(self):
         """A command cannot tell what became of its checkpoint, so decide what should have."""
@@ -22,9 +35,7 @@ class SetJournals(ItemJournals):
             for line in path.read_text().splitlines():
                 number, token, event, value = line.split()
                 if event == "wrote":
-                    moment, absences = int(value) / 1000, self.absences[path.stem]
-                    is_absent = any(begin <= moment <= end for begin, end in absences)
-                    event = "expired" if is_absent else "saved"
+                    event = "expired" if self._was_absent(path.stem, int(value) / 1000) else "saved"
                 yield path.stem, int(number), int(token), event, int(value)
 
     def late_checkpoints(self, stored):
