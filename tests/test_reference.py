@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from docs.generate import REFERENCE, doctor, errors, limits, renewed_pages, variables
 from docs.generate.api.entries import all_entries
+from docs.generate.markdown import prose
 from tests.selection import slow
 from uring.cli import exit_codes
 from uring.client.websocket_session import BATCH_COMMANDS_MAX
@@ -75,6 +76,12 @@ class GeneratedTests(SynchronousTestCase):
         source = "".join(map(Path.read_text, Path(exit_codes.__file__).parent.rglob("*.py")))
         used = set(re.findall(r"\b(?:Stop|SystemExit)\(\s*([A-Z_0-9]+)\b", source))
         self.assertEqual(used - {*vars(exit_codes), *map(str, exit_codes.MEANINGS)}, set())
+
+
+class ProseTests(SynchronousTestCase):
+    def test_a_url_is_marked_as_code_with_its_whole_scheme(self):
+        for url in "etcd://HOST:PORT", "etcd+http://HOST:PORT":
+            self.assertEqual(prose(f"Copy from {url}."), f"Copy from `{url}`.")
 
 
 class CopiedLimitsTests(SynchronousTestCase):
