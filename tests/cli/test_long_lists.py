@@ -3,7 +3,6 @@
 import json
 from contextlib import redirect_stdout
 from io import StringIO
-from unittest import mock
 from urllib.request import ProxyHandler, build_opener
 
 from click.testing import CliRunner
@@ -12,10 +11,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.cli.base import CommandTestCase
 from tests.support.job_keys import timer_keys
-from uring.cli.commands import assignments
+from tests.support.waiting import wait_until
 from uring.cli.main import main
 from uring.cli.output import show_table
 from uring.client import put_op
+from uring.core.recipes.partitions import PartitionKeys
 
 
 class TableTests(SynchronousTestCase):
@@ -42,13 +42,21 @@ class RequestTests(CommandTestCase):
         self.assertGreater(for_one, 1)  # reading the metrics is one request
         self.assertLess(for_all, for_one + 3)
 
-    def test_the_owner_of_a_partition_is_looked_up_once_for_all_its_items(self):
-        for name in "abc":
-            self.client.assignments("bots").add(name)
-        with mock.patch.object(assignments, "placement", wraps=assignments.placement) as lookups:
-            found = self.listed("assignments", "list", "bots")
-        self.assertEqual([each["state"] for each in found], ["unserved"] * 3)
-        self.assertEqual(lookups.call_count, 1)
+    def test_items_that_share_a_partition_are_each_listed_with_its_owner(self):
+        bots, keys = self.client.assignments("bots"), PartitionKeys("assignments:bots")
+        names = "abcdefgh"
+        for name in names:
+            bots.add(name)
+        self.client.put(keys.count, "2")
+        for worker in "one", "two":
+            lease = self.client.grant(600)
+            self.addCleanup(self.client.revoke, lease)
+            self.client.put(f"{keys.workers}{lease}", json.dumps({"name": worker}), lease=lease)
+        wait_until(lambda: all(map(bots.owner, names)), "an owner for each item")
+        found = self.listed("assignments", "list", "bots")
+        self.assertEqual(found, [self.listed("assignments", "show", "bots", it)[0] for it in names])
+        self.assertEqual({each["partition"] for each in found}, {0, 1})
+        self.assertEqual({each["state"] for each in found}, {"served"})
 
     def listed(self, *words):
         result = CliRunner().invoke(main, ["-e", self.node.endpoint, "--output", "json", *words])
