@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from docs.generate.api.contents import PAGES
 from tests.compat.surface import MODULES
 from tests.releases.catalog import API_RECORD
+from tests.selection import slow
 
 
 def documented_names():
@@ -78,6 +79,7 @@ class IntrospectionTests(SynchronousTestCase):
         ]
         self.assertEqual(sorted(problems), [])
 
+    @slow
     def test_help_describes_every_public_object(self):
         for value, name in documented_objects().items():
             text = pydoc.render_doc(value, renderer=pydoc.plaintext)

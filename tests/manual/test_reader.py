@@ -2,6 +2,7 @@
 
 from tests.manual.base import ReaderTestCase
 from tests.manual.pages import WrongPage
+from tests.selection import slow
 
 SERVER = """
 ```python
@@ -55,6 +56,7 @@ class ReaderTests(ReaderTestCase):
         lines = "$ x=1\n$ python server.py one\none runs ...\n^C\none has stopped\n$ echo $x\n1"
         self.assertEqual(self.stopped(self.read(f"{SERVER}```console\n{lines}\n```")), ["one"])
 
+    @slow
     def test_a_new_terminal_has_only_the_variables_that_are_set_everywhere(self):
         export = "```bash\nexport PLACE=here\n```\n"
         self.assertIn("two runs nowhere", self.read(export + TWO_SERVERS).output)

@@ -174,6 +174,7 @@ class RestoringTests(BackupTestCase):
         self.assertEqual(volume.stat().st_ino, before.st_ino)
         self.assertEqual((volume / "journal").stat().st_uid, before.st_uid)
 
+    @slow
     @property_test
     def test_damaged(self) -> None:
         """A backup that is cut off or altered anywhere is refused, and nothing is left behind."""

@@ -164,6 +164,7 @@ class KeepingTests(PeriodicTestCase):
         self.assertIsNone(self.status()["problem"])
         self.assertNotEqual(self.names(), before)
 
+    @slow
     def test_damage_in_the_middle_of_a_large_backup_is_found(self):
         self.patch(directory, "WRITE_BACK_BYTES", 1)
         self.pass_time(30)

@@ -5,6 +5,7 @@ import shutil
 from types import SimpleNamespace
 
 from tests.raft_node.periodic_backups import HOUR, NOW, PeriodicTestCase
+from tests.selection import slow
 from uring.raft_node.backup.directory import Archive
 from uring.raft_node.backup.names import format_name, parse_name
 
@@ -35,6 +36,7 @@ class DailyBackupTests(PeriodicTestCase):
         self.reserve = 1
         self.patch(shutil, "disk_usage", disk_usage)
 
+    @slow
     def test_the_newest_24_stay_with_the_last_of_seven_days(self):
         self.back_up()
         times = self.times()
@@ -48,6 +50,7 @@ class DailyBackupTests(PeriodicTestCase):
         self.back_up()
         self.assertEqual(len(self.names()), 24)
 
+    @slow
     def test_a_clock_that_jumps_ahead_costs_only_one_day(self):
         self.back_up()
         second_oldest = self.times()[1]
@@ -55,6 +58,7 @@ class DailyBackupTests(PeriodicTestCase):
         self.back_up()
         self.assertEqual(self.times()[0], second_oldest)
 
+    @slow
     def test_only_the_oldest_days_make_room(self):
         self.back_up()
         before = self.times()
@@ -64,6 +68,7 @@ class DailyBackupTests(PeriodicTestCase):
         self.assertEqual(self.times()[0], before[2])
         self.assertGreater(self.times()[-1], before[-1])
 
+    @slow
     def test_a_day_makes_room_if_a_quota_is_exceeded(self):
         def exceed_once(*arguments):
             patch.restore()
@@ -76,6 +81,7 @@ class DailyBackupTests(PeriodicTestCase):
         self.assertIsNone(self.status()["problem"])
         self.assertEqual(self.times()[0], before[1])
 
+    @slow
     def test_the_newest_24_never_make_room(self):
         self.leave_room_for(10)
         self.back_up()

@@ -151,6 +151,7 @@ class EmbeddedNodeTests(TestCase):
         self.addCleanup(node.stopService)
         self.assertRaises(ConnectionRefusedError, socket.create_connection, ("127.0.0.1", port))
 
+    @slow
     async def test_fatal_error(self):
         """A fatal error stops the node and is reported, and the reactor continues."""
         await self.start()

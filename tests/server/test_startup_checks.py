@@ -99,6 +99,7 @@ class ProblemsTests(SynchronousTestCase):
         self.assertEqual(self.problems("-e", "systemd:domain=INET:index=0", "--insecure",
                                        "--advertise", self.address), [])  # fmt: skip
 
+    @slow
     def test_backups(self) -> None:
         """A backup directory that cannot be used is only a warning; a good one stays empty."""
         place = self.base / "backups"

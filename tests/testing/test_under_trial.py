@@ -2,6 +2,7 @@
 
 from twisted.trial.unittest import TestCase
 
+from tests.selection import slow
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.client import Client, UringError
 from uring.client.sync import Client as BlockingClient
@@ -30,6 +31,7 @@ class FreshNodeTests(TestCase):
         await self.node.advance(hours=1)
         self.assertEqual(len(self.runs), 1)
 
+    @slow
     async def test_advance_works_before_trial_has_run_the_reactor(self):
         self.client.schedule("report", every=86400 * 365).start(self.job)
         await self.node.advance(days=365)

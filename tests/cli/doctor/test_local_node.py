@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.core.diagnosis.results import answer, dead, gone, line, silent
 from tests.platforms.features import HAS_PROCFS, needs_procfs
+from tests.selection import slow
 from uring.cli.commands.doctor import doctor
 from uring.cli.doctor import local_node as module
 from uring.cli.doctor.local_node import LocalNode, endpoints, parse_command
@@ -26,6 +27,7 @@ from uring.raft_node.store.directory import JOURNAL, LOCK
 
 
 class ProcessTests(SynchronousTestCase):
+    @slow
     @needs_procfs
     def test_listener(self) -> None:
         """The process that listens at a port is found, also if it listens at all addresses."""

@@ -50,6 +50,7 @@ class BalancingTests(AssignmentsTestCase):
         self.add(*SIX)
         self.pass_time(SETTLED)
 
+    @slow
     def test_six_items_are_divided_evenly_among_three_workers(self):
         self.begin_with_six_items("abc")
         self.assertEqual(self.shares(), [0, 1, 5])
@@ -81,6 +82,7 @@ class BalancingTests(AssignmentsTestCase):
         self.assertEqual(sum(self.view()["loads"]), 6)
         self.assertLess(compare.call_count, 16)
 
+    @slow
     def test_a_single_item_neither_moves_nor_counts_as_too_heavy(self):
         for worker in "abc":
             self.begin(worker)

@@ -143,6 +143,7 @@ class SlotTests(KeyedTestCase):
 
 
 class FairnessTests(KeyedTestCase):
+    @slow
     def test_backlog_does_not_delay_other_timers(self):
         self.fill("busy", 2 * SCAN_PAGE)
         self.fill("early", 1)

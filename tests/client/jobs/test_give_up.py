@@ -273,6 +273,7 @@ class ShutdownTests(GiveUpTestCase):
         self.behaviour.clear()
         self.clock.run_for(1)
 
+    @slow
     def test_stuck_job_is_handed_over_before_its_process_is_killed(self):
         self.behaviour["a"] = HANG
         process = self.process()

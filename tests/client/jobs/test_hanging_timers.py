@@ -18,6 +18,7 @@ class HangingJobTests(KeyedTestCase):
         self.patch(hanging_jobs, "HANGING_SECONDS", 20)
         self.behaviour |= {"x/0000": SLEEP, "hangs": SLEEP}
 
+    @slow
     def test_job_that_blocks_its_key_is_reported_until_no_timer_waits(self):
         self.fill("x", 2)
         worker = self.worker(per_key=1)

@@ -81,6 +81,7 @@ class SettingTests(HeadroomTestCase):
         self.clock.run_for(30)
         self.assertEqual((list(self.listed()), set(self.calls)), (["b", "c"], {1}))
 
+    @slow
     def test_waits_beyond_the_time_limit_count_towards_max_attempts(self):
         self.fill(USED_UP)
         self.run_job_that_sets("bc", time_limit=2, max_attempts=2)

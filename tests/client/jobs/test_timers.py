@@ -247,6 +247,7 @@ class StoppingTests(TimersTestCase):
         timers.start(self.job(process, seconds))
         return process, timers
 
+    @slow
     def test_stop_in_a_full_cluster_lets_the_job_finish(self):
         _, timers = self.start(seconds=20)
         self.set("a", after=0)

@@ -51,6 +51,7 @@ class AdmissionTests(CopyScenario):
         self.patch(self.resources.follower, "read", None)
         self.assert_fails(NotOwner, "'b'", enter(self.a.worker, FOREIGN))
 
+    @slow
     def test_a_second_exit_of_a_block_is_harmless(self):
         block = self.a.worker.serving(vnode=OWN)
         self.result(block.__aenter__())

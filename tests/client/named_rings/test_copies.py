@@ -24,6 +24,7 @@ LAST = SIZE - 1
 
 
 class HandoffTests(CopyScenario):
+    @slow
     def test_a_received_copy_that_nobody_commits_is_kept_but_lets_the_ring_settle(self):
         async def give_up(*arguments):
             raise StepFailed("the target's last reply was lost")
@@ -176,6 +177,7 @@ class DirectoryTests(CopyScenario):
         self.enter(self.a)
         return backup
 
+    @slow
     def test_a_restored_disk_joins_only_after_it_is_accepted_and_only_once(self):
         backup = self.outdate()
         self.exit(self.a)
@@ -187,6 +189,7 @@ class DirectoryTests(CopyScenario):
         self.restore(self.a, refused)
         self.assertIn("outdated", self.refusal(self.a))
 
+    @slow
     def test_another_join_cancels_an_acceptance(self):
         backup = self.outdate()
         self.exit(self.a)
@@ -200,6 +203,7 @@ class DirectoryTests(CopyScenario):
         self.restore(self.a, accepted)
         self.assertIn("outdated", self.refusal(self.a))
 
+    @slow
     def test_a_new_directory_can_take_a_name_that_owns_and_lists_nothing(self):
         self.enter(self.a)
         self.exit(self.a)  # so that no vnode moves
@@ -250,6 +254,7 @@ class DirectoryTests(CopyScenario):
         self.assert_fails(Conflict, "outdated", frozen.leave())
         self.assert_fails(Conflict, "outdated", frozen.__aexit__(None, None, None))
 
+    @slow
     def test_refused_attempts_do_not_fill_the_directory_or_change_its_id(self):
         backup = self.outdate()
         self.exit(self.a)
@@ -271,6 +276,7 @@ class DirectoryTests(CopyScenario):
         self.result(first.__aexit__(None, None, None))
         self.assertEqual(self.finish(second).vnodes, ALL)
 
+    @slow
     def test_a_deleted_ring_refuses_its_directories_but_can_be_created_again(self):
         self.enter(self.a)
         self.fill(self.a, 1)
@@ -293,6 +299,7 @@ class RecoveryTests(CopyScenario):
         self.assertFalse(self.result(self.ring.recover()))
         self.assertLess(self.world.now - began, 1)
 
+    @slow
     def test_a_dry_run_of_a_suspended_ring_needs_no_admin(self):
         def forbid(request, engine):
             raise Forbidden("this needs an admin")
@@ -406,6 +413,7 @@ class UpgradeTests(CopyScenario):
         self.assertEqual(self.result(self.ring.kept_copies("b")), {})
         self.assertEqual(self.b.disk.copy_states[0].kind, "dropped")
 
+    @slow
     def test_a_directory_of_format_1_joins_a_ring_that_was_created_after_its_read(self):
         self.enter(self.a)
         self.exit(self.a)

@@ -37,12 +37,14 @@ class DrainTests(Scenario):
         self.begin(send())
         self.run_for(0.01)
 
+    @slow
     def test_a_vnode_moves_under_steady_requests_and_fails_none(self):
         self.keep_busy(0.1, LAST, 0.7)
         self.start(self.b)
         self.settle()
         self.assertEqual(self.failures, [])
 
+    @slow
     def test_a_transfer_takes_its_slot_back_after_a_long_drain(self):
         self.keep_busy(0.1, LAST, 1.5, timeout=10.0)
         self.start(self.b)

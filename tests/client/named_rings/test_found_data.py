@@ -250,6 +250,7 @@ class OldFormatTests(FoundScenario):
         super().form_ring()
         format_1.restore()
 
+    @slow
     def test_a_move_that_leftovers_block_does_not_prevent_the_upgrade_and_their_discard(self):
         self.put(self.a, {2: LEFTOVERS})
         self.force()

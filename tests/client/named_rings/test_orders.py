@@ -3,6 +3,7 @@
 from unittest.mock import Mock
 
 from tests.client.named_rings.scenario import SIZE, Scenario, enter
+from tests.selection import slow
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.storage import BackupSource
 from uring.errors import Unavailable
@@ -26,6 +27,7 @@ class OrderTests(Scenario):
         binding.link.source = self.source
         binding.link.unfinished_swaps = self.unfinished_swaps
 
+    @slow
     def test_a_swap_that_still_fails_after_a_restart_closes_only_its_vnode(self):
         self.start(self.a)
         self.settle()
@@ -60,6 +62,7 @@ class OrderTests(Scenario):
         self.source.begin_swap.assert_not_called()
         self.assertEqual(self.state().record.rolled_back, ())
 
+    @slow
     def test_a_load_that_overtakes_the_begin_of_new_vnodes_is_not_disputed(self):
         step = RingCalls.step
 
@@ -92,9 +95,11 @@ class OrderTests(Scenario):
         self.assertTrue(self.result(self.join().leave(30)))
         return self.state().members
 
+    @slow
     def test_a_worker_announces_its_replaced_files_before_it_leaves(self):
         self.assertEqual(self.leave_with_failing_listing(3)["a"].replaced, (0,))
 
+    @slow
     def test_a_worker_that_cannot_list_its_replaced_files_still_leaves(self):
         self.assertNotIn("a", self.leave_with_failing_listing(3600))
 

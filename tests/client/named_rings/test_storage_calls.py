@@ -41,6 +41,7 @@ class FilesInUseTests(Scenario):
         self.start(self.b)
         self.until(lambda: self.failures == 2)
 
+    @slow
     def test_the_vnode_stays_closed_and_is_sent_again_once_its_files_are_quiet(self):
         self.start_waiting()
         self.run_for(6.0)
@@ -49,6 +50,7 @@ class FilesInUseTests(Scenario):
         self.assertIn(BUSY, self.b.vnodes)
         self.assertEqual(self.b.disk.data[BUSY], ())
 
+    @slow
     def test_the_rest_of_the_batch_moves_without_waiting(self):
         self.start(self.b)
         self.run_for(2.0)
@@ -96,6 +98,7 @@ class FilesInUseTests(Scenario):
 
 
 class LinkTests(Scenario):
+    @slow
     def test_a_vnode_whose_last_step_fails_stays_with_its_owner(self):
         def refuse():
             raise StorageRefused("it cannot be published")

@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from tests.client.named_rings.scenario import SIZE, Peer, Scenario
+from tests.selection import slow
 from uring.client.named_rings import handoff_receiver
 from uring.client.workers.channel import (
     BATCH_MAX,
@@ -59,6 +60,7 @@ class ReceiverTests(Scenario):
         self.result(channel.send_piece(0, bytes(STRANGER_BYTES + 1)))
         self.assert_fails(StepFailed, "the connection was closed", channel.next_frame())
 
+    @slow
     def test_the_oldest_of_too_many_strangers_is_disconnected(self):
         channels = [self.result(self.peer.connect(self.b)) for _ in range(STRANGERS_MAX + 1)]
         self.run_for(0.1)
@@ -126,6 +128,7 @@ class ReceiverTests(Scenario):
         self.run_for(0.5)
         self.assertTrue(channel.error)
 
+    @slow
     def test_nothing_is_dropped_for_a_transfer_that_has_ended(self):
         self.run_for(1.0)
         waiting, resume = self.hold_up_writes(self.b)
@@ -159,6 +162,7 @@ class SenderTests(Scenario):
         self.assertEqual(offers, [])
         self.assertTrue(self.logged("is not a worker of this ring"))
 
+    @slow
     def test_a_transfer_ends_with_the_lease_of_its_target(self):
         channel, _ = self.first_offer()
         self.revoke_lease(self.b)
@@ -175,6 +179,7 @@ class SenderTests(Scenario):
         self.run_for(0.09)
         self.assertFalse(self.a.worker._membership.reconciler._handoffs._drains.is_postponed(vnode))
 
+    @slow
     def test_a_sender_that_has_lost_its_lease_sends_no_commit(self):
         channel, _ = self.first_offer()
         waiting, resume = self.hold_up_writes(self.a)

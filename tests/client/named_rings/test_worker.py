@@ -24,18 +24,21 @@ LAST = SIZE - 1
 
 
 class ServingTests(Scenario):
+    @slow
     def test_a_request_fails_while_the_worker_has_no_lease(self):
         self.start(self.a)
         self.a.process.cut_off(60)
         self.run_for(TTL)
         self.assert_fails(Unavailable, "has lost its lease", enter(self.a.worker, 0))
 
+    @slow
     def test_a_request_for_a_stopped_worker_says_how_to_continue(self):
         self.start_filled(self.a, self.b)
         self.stop(self.b)
         self.run_for(0.1)
         self.assert_fails(Unavailable, "uring ring abandon", enter(self.a.worker, LAST))
 
+    @slow
     def test_a_request_for_a_vnode_without_an_owner_fails(self):
         self.start(self.b)
         worker = self.result(self.joining(self.a).__aenter__())
@@ -47,6 +50,7 @@ class ServingTests(Scenario):
         self.run_for(0.1)
         self.assert_fails(Unavailable, "has no owner", enter(worker, 0))
 
+    @slow
     def test_a_request_for_a_suspended_vnode_asks_for_a_recovery(self):
         self.start_filled(self.a)
         self.replace_cluster()
@@ -60,6 +64,7 @@ class ServingTests(Scenario):
         self.until(lambda: self.logged("has missing data"))
         self.assert_fails(Unavailable, "is missing", enter(self.a.worker, 0))
 
+    @slow
     def test_a_request_for_another_workers_vnode_is_refused_without_waiting(self):
         self.start_filled(self.a, self.b)
         began = self.world.now
@@ -102,6 +107,7 @@ class ServingTests(Scenario):
         gates.restore()
         self.until(lambda: len(self.b.vnodes) == SIZE // 2)
 
+    @slow
     def test_nothing_is_dropped_under_a_lease_that_has_ended(self):
         self.start_filled(self.a)
         self.start(self.b)
@@ -112,6 +118,7 @@ class ServingTests(Scenario):
         self.run_for(1.0)
         self.assertEqual(self.logged("a.1: drop("), [])
 
+    @slow
     def test_a_drop_that_outlasts_its_lease_is_not_reported_as_failed(self):
         self.start_filled(self.a)
         waiting = self.hold_up(self.a, "drop")
@@ -121,6 +128,7 @@ class ServingTests(Scenario):
         self.run_for(1.0)
         self.assertEqual(self.logged("drop has not returned"), [])
 
+    @slow
     def test_a_failing_storage_logs_one_traceback_in_a_minute(self):
         self.start_filled(self.a)
         self.start(self.b)
@@ -130,6 +138,7 @@ class ServingTests(Scenario):
 
 
 class LifecycleTests(Scenario):
+    @slow
     def test_a_worker_that_has_left_and_exited_can_be_asked_to_leave_again(self):
         self.start(self.a)
         worker = self.result(self.joining(self.b).__aenter__())
@@ -170,6 +179,7 @@ class LifecycleTests(Scenario):
             self.settle()
             self.assertEqual((self.state().members["b"].weight, len(self.b.vnodes)), (1, SIZE // 2))
 
+    @slow
     def test_a_departure_does_not_interrupt_its_own_worker(self):
         self.start_filled(self.a, self.b)
         leave = RingCalls.leave

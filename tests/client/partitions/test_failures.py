@@ -67,6 +67,7 @@ class LossTests(PartitionsTestCase):
         self.pass_time(2 * TTL)
         self.assertEqual(self.loads(), {"a": 8})
 
+    @slow
     def test_no_majority(self) -> None:
         """Workers that join again do not wait for their old leases, which a new leader renews."""
         self.begin("a", worker="one")

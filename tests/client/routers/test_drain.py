@@ -6,6 +6,7 @@ from attrs import evolve
 
 from tests.client.routers.scenario import OPTIONS, Scenario, Use
 from tests.client.routers.session_scenario import SessionScenario
+from tests.selection import slow
 from uring.client.routers import drain
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.refusal import STOPPING
@@ -81,6 +82,7 @@ class SessionDrainTests(SessionScenario):
         self.pass_time(0.2)
         self.assertTrue(draining.must_end())
 
+    @slow
     def test_a_drain_ends_some_time_after_its_last_successor_has_begun_to_stop(self):
         a, b = self.join_all("ab")
         draining = self.begin(a)

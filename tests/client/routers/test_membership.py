@@ -4,6 +4,7 @@ from unittest.mock import Mock, patch
 
 from tests.client.routers.scenario import Scenario
 from tests.long.sim.routers.plots import Replacement
+from tests.selection import slow
 from uring.client import problems
 from uring.client.routers import recorded_owners
 from uring.client.routers.calls import RouterCalls
@@ -108,6 +109,7 @@ class EndedLeaseTests(Scenario):
         super().setUp()
         self.world.plot = Replacement(self.world)
 
+    @slow
     def test_connections_are_cut_if_an_empty_cluster_gives_their_lease_to_another_process(self):
         old, entry = self.join("a"), self.join("b")
         lease = old.owners.identity.lease

@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred
 from tests.client.routers.scenario import Use
 from tests.client.routers.session_scenario import SessionScenario
 from tests.long.sim.sessions.world import FORGED
+from tests.selection import slow
 from uring.client.routers.calls import RouterCalls
 from uring.client.routers.owners import CONTACT_SECONDS
 from uring.client.routers.records import NOT_JOINED
@@ -87,6 +88,7 @@ class SessionTests(SessionScenario):
 
 
 class OutageTests(SessionScenario):
+    @slow
     def test_sessions_outlast_an_outage_that_ends_all_leases(self):
         a, b = self.join_all("ab")
         self.world.turn_off(1)

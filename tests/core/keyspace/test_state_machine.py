@@ -6,6 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.core.keyspace.base import KeyspaceTestCase
 from tests.core.keyspace.strategies import COMMANDS
+from tests.selection import slow
 from tests.support.memory_state import MemoryState
 from tests.support.properties import examples
 from uring.core.keyspace.changes import Change, decode
@@ -113,6 +114,7 @@ class ReplicaTests(SynchronousTestCase):
         """Random bytes do not raise an exception."""
         self.replicate(entries)
 
+    @slow
     @settings(deadline=None, max_examples=examples(100))
     @given(st.lists(PROPOSALS, max_size=6))
     def test_random_batches(self, proposals: list[Proposal]) -> None:

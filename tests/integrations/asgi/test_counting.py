@@ -25,6 +25,7 @@ from uring.integrations.asgi import FolderStorage
 
 
 class RouterTests(Reporting, RouterTestCase):
+    @slow
     async def test_only_the_entry_counts_a_request_or_an_open_socket(self):
         owner, entry = await self.pair()
         for server in (owner, entry):
@@ -37,6 +38,7 @@ class RouterTests(Reporting, RouterTestCase):
         self.assertEqual(report.requests, {"forwarded": 2, "keyless": 1, "rejected": 1})
         self.assertEqual((report.busiest, list(dict(report.slowest))), ((), ["k"]))
 
+    @slow
     async def test_the_owner_counts_a_busy_keys_requests_from_all_entries(self):
         owner, entry = await self.pair()
         for count, server in enumerate((owner, entry), 1):
@@ -54,6 +56,7 @@ class RouterTests(Reporting, RouterTestCase):
         await (await self.worker()).request("/block")
         self.assertIn(__file__, self.log)
 
+    @slow
     async def test_the_applications_own_errors_do_not_count_as_the_routers(self):
         @self.view
         async def fail(scope, receive, send):
@@ -66,6 +69,7 @@ class RouterTests(Reporting, RouterTestCase):
             await asyncio.gather(server.request("/rooms/k/fail").task, return_exceptions=True)
             self.assertEqual(counts_of(server), {route: 4})
 
+    @slow
     async def test_an_interrupted_call_counts_as_failed_unless_its_response_had_begun(self):
         @self.view
         async def wait(scope, receive, send):
@@ -99,6 +103,7 @@ class RouterTests(Reporting, RouterTestCase):
         for number in range(50):
             await server.request(f"/api/rooms/{number}", method, query_string=b"secret")
 
+    @slow
     async def test_a_pattern_that_matches_nothing_is_a_notice_until_any_worker_has_a_key(self):
         worker = await self.worker("a")
         other = await self.worker("b")
@@ -140,6 +145,7 @@ class EtcdTests(Reporting, RouterTestCase):
 
 
 class SessionTests(Reporting, SessionTestCase):
+    @slow
     async def test_a_probe_is_keyless_and_no_session_is_named(self):
         owner, entry = await self.pair()
         for server in (owner, entry):
@@ -149,6 +155,7 @@ class SessionTests(Reporting, SessionTestCase):
         self.assertEqual(report.requests, {"forwarded": 1})
         self.assertEqual((report.busiest, report.slowest), ((), ()))
 
+    @slow
     async def test_a_session_whose_process_is_gone_counts_once(self):
         owner, entry = await self.pair()
         await owner.shut_down()
@@ -160,6 +167,7 @@ class SessionTests(Reporting, SessionTestCase):
         for _ in range(10):
             await server.request("/status", method, query_string=b"404", headers=list(PAGE))
 
+    @slow
     async def test_failing_posts_without_the_cookie_are_a_notice_while_they_are_the_majority(self):
         _, entry = await self.pair()
         await self.send_failing(entry, "GET")

@@ -10,6 +10,7 @@ from attrs import evolve
 from tests.integrations.asgi.fakes import LoopTestCase, host_of, http_scope, settle
 from tests.integrations.asgi.session_support import SessionTestCase
 from tests.integrations.asgi.support import NEVER, RouterTestCase, body, eventually, start
+from tests.selection import slow
 from uring.client.routers.drain import (
     ANNOUNCING_SECONDS,
     SETTLE_SECONDS,
@@ -181,6 +182,7 @@ class DrainTests(LoopTestCase):
 
 
 class DrainingRouterTests(RouterTestCase):
+    @slow
     async def test_a_draining_worker_takes_new_keys_only_while_it_has_no_successor(self):
         old = await self.worker("a")
         old.app._worker().owners.drain(NEVER)

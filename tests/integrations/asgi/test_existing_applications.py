@@ -71,6 +71,7 @@ class RingRouterTests(Cases, RingRouterTestCase):
 
 
 class RouterTests(Cases, RouterTestCase):
+    @slow
     async def test_a_full_entry_asks_another_worker_to_make_room(self):
         entry, _ = await self.pair(max_keys=1)
         stranger = await self.stall(entry, "x")

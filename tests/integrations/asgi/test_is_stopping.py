@@ -9,6 +9,7 @@ from tests.integrations.asgi.ring_support import RingRouterTestCase
 from tests.integrations.asgi.session_support import SessionTestCase
 from tests.integrations.asgi.support import NEVER, RouterTestCase, body, eventually, start
 from tests.integrations.asgi.uvicorn_support import serving
+from tests.selection import slow
 
 
 class EveryRouter:
@@ -114,6 +115,7 @@ class RouterTests(RouterWithDrain, RouterWithKeys, RouterTestCase):
         await self.released("k")
         self.assertIs(owned.is_stopping, False)
 
+    @slow
     def test_each_loop_sees_its_own_stop_and_other_threads_see_the_last_one(self):
         router = self.router(self.application("a"))
 

@@ -254,6 +254,7 @@ class FailingLifespanTests(RouterTestCase):
         gc.collect()  # a task's exception is logged when the task is freed
         self.assertEqual(self.log, "")
 
+    @slow
     async def test_a_key_cannot_forge_a_line_of_the_log_through_an_exception(self):
         @asynccontextmanager
         async def lifespan(owned):

@@ -55,6 +55,7 @@ class ProtocolTests(LifespanTestCase):
         self.assertEqual([each async for each in self.client.keys(workers_prefix(NAME))], [])
         return answer["message"]
 
+    @slow
     async def test_keys_live_inside_the_applications_lifespan(self):
         worker = await self.worker(app=self.api())
         await worker.request("/rooms/k")
@@ -190,6 +191,7 @@ class TestClientTests(LifespanTestCase):
             self.assertEqual([it.get("/rooms/k").json() for it in (first, second)], ["k", "k"])
             self.assertEqual(self.events.count("start k"), 1)
 
+    @slow
     def test_a_socket_works(self):
         app = Router(self.application("a"), NAME, key="/rooms/{key}")
         with TestClient(app) as client, client.websocket_connect("/rooms/k") as connection:

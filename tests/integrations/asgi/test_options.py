@@ -9,6 +9,7 @@ from fastapi.middleware.gzip import GZipMiddleware
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.integrations.asgi.support import RouterTestCase
+from tests.selection import slow
 from uring.client.asyncio import Client
 from uring.integrations.asgi import Router
 from uring.integrations.asgi.keys import InvalidKey, KeyExtractor
@@ -119,6 +120,7 @@ class RequestKeyTests(RouterTestCase):
         self.assertEqual((await worker.socket("/rooms/x")).sent[0]["type"], "websocket.close")
         self.assertEqual(self.calls, [])
 
+    @slow
     async def test_unusual_keys_stay_apart(self):
         owner, other = await self.pair(key=lambda scope: scope["path"])
         keys = ["a/b", "a%2Fb", "..", "\x00", "é", "e\u0301", " ", "😀" * 128]

@@ -53,6 +53,7 @@ class ReuseTests(RelayTestCase):
             await send(start())
             await send(body(message["body"]))
 
+    @slow
     async def test_a_connection_with_an_unfinished_upload_is_not_reused(self):
         self.add_views()
         await self.begin()
@@ -60,6 +61,7 @@ class ReuseTests(RelayTestCase):
         self.assertEqual((await self.upload("/rooms/k/peek", piece(b"secret"))).status, 413)
         self.assertTrue(self.link.is_closed)
 
+    @slow
     async def test_the_unread_rest_of_a_body_does_not_reach_the_next_request(self):
         self.add_views()
         await self.begin()
@@ -72,6 +74,7 @@ class ReuseTests(RelayTestCase):
         self.assertEqual(list(self.pool._idle), [self.link])
         self.assertEqual((await self.upload("/rooms/k/echo", piece(b"own", False))).text, "own")
 
+    @slow
     async def test_a_connection_that_has_carried_a_socket_is_not_reused(self):
         @self.view
         async def brief(scope, receive, send):
@@ -82,6 +85,7 @@ class ReuseTests(RelayTestCase):
         await self.entry.socket("/rooms/k/brief")
         self.assertTrue(self.link.is_closed)
 
+    @slow
     async def test_an_idle_connection_on_which_a_frame_arrives_is_closed(self):
         await self.begin()
         (inbound,) = self.owner.app._worker()._inbound
@@ -148,6 +152,7 @@ class DisconnectTests(RelayTestCase):
         await eventually(lambda: len(received) == 601)
         self.assertEqual((received[-1], socket.sent), (1000, [ACCEPT]))
 
+    @slow
     async def test_a_request_ends_once_its_silent_owner_has_lost_its_lease(self):
         @self.view
         async def wait(scope, receive, send):

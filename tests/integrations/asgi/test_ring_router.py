@@ -423,6 +423,7 @@ class StartupTests(RingRouterTestCase):
         self.assertIn("not --workers 2", await self.failure("a", **impatient))
         self.assertEqual((await worker.request(PATH)).text, "a")
 
+    @slow
     async def test_a_new_worker_waits_for_as_long_as_the_previous_one_may_take_to_stop(self):
         self.patch(stored_state, "LOCK_SECONDS", 0)
         previous = await self.worker("a")
@@ -436,6 +437,7 @@ class StartupTests(RingRouterTestCase):
         await self.worker("a")
         self.assertIn("its own root", await self.failure("b", storage=self.storages["a"]))
 
+    @slow
     async def test_a_refused_join_fails_the_startup_with_advice(self):
         _, second = await self.pair()
         await second.shut_down()

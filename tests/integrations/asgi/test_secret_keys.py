@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.integrations.asgi.reporting import Reporting
 from tests.integrations.asgi.ring_support import SIZE, RingRouterTestCase
 from tests.integrations.asgi.support import NAME, RouterTestCase, Server, eventually
+from tests.selection import slow
 from uring.client.internal import context_of
 from uring.client.routers.calls import RouterCalls
 from uring.client.routers.membership import host_id
@@ -98,6 +99,7 @@ class RouterTests(Cases, RouterTestCase):
             self.assertEqual((found["key"], found["token"]), (DIGEST, owned.token))
             self.assertEqual(found["worker"]["tag"], "")
 
+    @slow
     async def test_a_claimed_key_is_the_one_that_requests_name(self):
         owner, entry = await self.pair(key=COOKIE)
         self.assertEqual((await owner.app.claim(SECRET)).key, SECRET)
@@ -121,6 +123,7 @@ class RouterTests(Cases, RouterTestCase):
         self.assertIn("themselves, so a key could get two owners; stop all", answer["message"])
         await asyncio.gather(server.lifespan.task, return_exceptions=True)
 
+    @slow
     async def test_keys_wait_until_a_stopping_worker_with_plain_keys_is_gone(self):
         lease = await self.register_plain_worker(is_stopping=True)
         server = await self.serve(self.router(self.application("a"), key=COOKIE))
@@ -129,6 +132,7 @@ class RouterTests(Cases, RouterTestCase):
         await eventually(lambda: server.app._worker().owners.lease, "the worker joins")
         self.assertEqual((await with_cookie(server)).status, 200)
 
+    @slow
     async def test_a_worker_that_records_plain_keys_does_not_join(self):
         _, record = await self.registration(await self.worker(key=COOKIE))
         self.assertTrue(record.tag)
@@ -139,6 +143,7 @@ class RouterTests(Cases, RouterTestCase):
 class RingRouterTests(Cases, RingRouterTestCase):
     prefix = ring_reports_prefix(NAME)
 
+    @slow
     async def test_a_key_keeps_its_vnode(self):
         @self.view
         async def vnode(scope, receive, send):

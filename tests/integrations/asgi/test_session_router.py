@@ -11,6 +11,7 @@ MANY = 40
 
 
 class SessionTests(SessionTestCase):
+    @slow
     async def test_a_session_reaches_its_process_through_every_worker(self):
         for entry in await self.pair():
             response = await entry.request("/", headers=self.session)
@@ -18,6 +19,7 @@ class SessionTests(SessionTestCase):
             await entry.socket("/socket", headers=self.session).message(0)
             self.assertEqual(self.calls[-1], ("a", "/socket"))
 
+    @slow
     async def test_new_sessions_are_spread_but_probes_run_where_they_arrive(self):
         _, entry = await self.pair()
         self.assertEqual(await self.workers_of(entry, MANY), {"a", "b"})
@@ -91,6 +93,7 @@ class SessionTests(SessionTestCase):
 
 
 class StopTests(SessionTestCase):
+    @slow
     async def test_a_stopping_worker_serves_its_sessions_but_starts_none(self):
         owner, entry = await self.pair(shutdown_timeout=NEVER)
         owner.signal(lambda: True)

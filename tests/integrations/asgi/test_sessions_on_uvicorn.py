@@ -11,6 +11,7 @@ from tests.integrations.asgi.fakes import hang
 from tests.integrations.asgi.session_support import SessionTestCase
 from tests.integrations.asgi.support import NEVER, Server, body, eventually, start
 from tests.integrations.asgi.uvicorn_support import serving
+from tests.selection import slow
 from uring.client.routers import drain, endings
 
 
@@ -100,6 +101,7 @@ class UvicornTests(SessionTestCase):
                 await server.task
             self.assertEqual(self.events, [True])
 
+    @slow
     async def test_a_drain_serves_a_session_and_stops_the_server_once_that_is_idle(self):
         self.patch(drain, "SETTLE_SECONDS", 0)
         signal.signal(signal.SIGTERM, lambda *_: None)  # uvicorn raises it again at its end

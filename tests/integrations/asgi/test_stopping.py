@@ -45,6 +45,7 @@ class StoppingTests(RouterTestCase):
         await worker.shut_down()
         self.assertIs(signal.getsignal(signal.SIGTERM), handle)
 
+    @slow
     async def test_an_owner_and_its_entry_each_log_how_long_they_may_wait(self):
         self.patch(stop_log, "LASTING_SECONDS", 0)
         may_end = self.add_slow_view()
@@ -80,6 +81,7 @@ class StoppingTests(RouterTestCase):
         await self.released("k")
         self.assertEqual(server.received, [signal.SIGTERM])
 
+    @slow
     async def test_a_server_that_still_accepts_requests_relays_them_beyond_shutdown_timeout(self):
         may_end = self.add_slow_view()
         _, entry = await self.pair(shutdown_timeout=0)
@@ -124,6 +126,7 @@ class StoppingTests(RouterTestCase):
         await stopping
         self.assertEqual((task.result(), self.events), (True, ["start k", "end k"]))
 
+    @slow
     async def test_a_stopping_entry_finishes_what_it_relays(self):
         may_end = self.add_slow_view()
         _, entry = await self.pair(shutdown_timeout=NEVER)
@@ -175,6 +178,7 @@ class StoppingTests(RouterTestCase):
         self.assertEqual((await socket).sent[-1]["code"], 1012)
         self.assertTrue(self.owned.is_held)
 
+    @slow
     async def test_a_request_that_crosses_the_goodbye_is_retried(self):
         owner, entry = await self.pair()
         await entry.request("/rooms/k")
@@ -191,6 +195,7 @@ class StoppingTests(RouterTestCase):
         self.assertEqual((await entry.request("/rooms/k")).text, "b")
         self.assertEqual([name for name, _ in self.calls], ["a", "b"])
 
+    @slow
     async def test_a_stalled_reader_still_gets_a_response_that_the_owner_has_finished(self):
         @self.view
         async def large(scope, receive, send):

@@ -107,6 +107,7 @@ class ContextTests(BeatTestCase):
         names = ["chain", "chord", "chord", "group", "group", "joined", "joined"]
         self.assertEqual(self.sent(), [("remind", name) for name in names])
 
+    @slow
     def test_task_that_unlocks_a_chord_has_the_header(self):
         remind = self.task(TenantApp)
         self.patch(CacheBackend, "implements_incr", False)

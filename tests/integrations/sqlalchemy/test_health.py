@@ -94,6 +94,7 @@ class BlockingTests(OutboxTestCase):
         self.assertIn("uring_outbox", problem)
         self.assertEqual(problem.kind, "database")
 
+    @slow
     def test_item_that_failed_in_an_outage_of_the_database_is_only_a_notice(self):
         self.patch(restarts, "PAUSE_SECONDS", 0.01)
         self.patch(restarts, "RECOVERED_SECONDS", TEST_SECONDS)

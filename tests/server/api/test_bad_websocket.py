@@ -36,6 +36,7 @@ class BadMessageTests(SiteTestCase):
         ):
             await self.refused(text)
 
+    @slow
     async def test_fields(self) -> None:
         """Missing, unknown and wrongly typed fields are refused; a rid is echoed."""
         for text in (

@@ -2,6 +2,7 @@
 
 from attrs import define
 
+from tests.selection import slow
 from tests.server.api.job_support import JobsTestCase
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
@@ -78,6 +79,7 @@ class LargeStoreTests(JobsTestCase):
     async def add_items(self, numbers):
         await self.store({f"assignments/feeds/items/0/{number}": "" for number in numbers})
 
+    @slow
     async def test_more_keys_cost_nothing_even_if_one_resembles_a_lock(self):
         (lease,) = await write(self.engine, Grant(60_000, id=7))
         await self.store({"customer/7": "data"}, lease.id)
@@ -89,6 +91,7 @@ class LargeStoreTests(JobsTestCase):
     async def test_more_timers_cost_nothing(self):
         await self.assert_bounded(self.add_timers)
 
+    @slow
     async def test_more_late_timers_cost_nothing(self):
         await self.assert_bounded(lambda numbers: self.add_timers(numbers, -600))
 

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.core.auth.permissions import COMMANDS
+from tests.selection import slow
 from tests.support.fake_engine import FakeEngine
 from tests.support.properties import examples
 from uring.request_handlers.client_limits import Limits
@@ -82,6 +83,7 @@ class MessageTests(SynchronousTestCase):
                 self.assertEqual(said["rid"], 7, (name, reply))
                 self.assertNotIn(reply.get("code"), (400, 500), (name, reply))
 
+    @slow
     @given(
         st.sampled_from(COMMANDS),
         st.integers(0, 20),

@@ -319,6 +319,7 @@ CASES: dict[tuple[str, str], list[Case]] = {
 
 
 class QueryTests(SiteTestCase):
+    @slow
     async def test_every_route_that_changes_something_refuses_an_unknown_parameter(self) -> None:
         for method, path in OPERATIONS:
             if method != "get":

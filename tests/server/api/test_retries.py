@@ -4,6 +4,7 @@ import time
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.server.api import entrances
 from tests.server.api.retry_cases import (
     CASES,
@@ -112,6 +113,7 @@ class RetryTests(EntranceTestCase):
         self.assert_refused(request, reply, 400)
         self.assertIn("idempotency", reply[1]["detail"].lower())
 
+    @slow
     def test_on_etcd_only_a_single_write_of_keys_takes_a_key(self):
         self.patch(FakeEngine, "stamp", lambda engine: None)
         for name in CASES:

@@ -3,6 +3,7 @@
 import msgspec
 from twisted.logger import capturedLogs
 
+from tests.selection import slow
 from tests.server.api.work_support import JOIN, WorkTestCase
 from uring.core.keyspace.commands import Compact
 from uring.core.recipes.assignments import AssignmentKeys, Failure
@@ -95,6 +96,7 @@ class ItemTests(ItemTestCase):
         worker.ask("Leave", join=JOIN)
         self.assertEqual(self.items(worker, "ItemChanges"), [])
 
+    @slow
     def test_pages_and_changes_stay_below_the_backlog(self):
         names = [f"{'\1' * 200}{number}" for number in range(300)]
         self.add(*names, data="x" * 500)

@@ -1,10 +1,11 @@
-"""The manual's examples for Twisted.  They are quick tests, so the oldest Twisted runs them too."""
+"""The manual's examples for Twisted."""
 
 import re
 import signal
 
 from tests.manual.base import ReaderTestCase
 from tests.manual.pages import ROOT
+from tests.selection import slow
 from tests.server.twistd.support import TwistdTestCase, kill_daemons_in
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
@@ -18,6 +19,7 @@ def code_in(text):
     return re.search(r"(?s)```python\n(.*?)```", text)[1]
 
 
+@slow
 class PageTests(ReaderTestCase):
     def test_three_daemons_form_a_cluster_and_stop(self):
         reader = self.reader(has_node=False)
@@ -50,6 +52,7 @@ class TacTests(TwistdTestCase):
     def test_a_child_saves_and_releases_its_lock_on_sigterm(self):
         self.check_last_write(self.example(), is_stopped=True)
 
+    @slow
     def test_a_failed_child_cleans_up_and_ends_the_process_with_the_cause(self):
         text = self.example().replace('print("the shop is open")', "1 / 0")
         text += "import atexit; atexit.register(open, 'exited', 'w')"

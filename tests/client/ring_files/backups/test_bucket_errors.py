@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from contrib.cluster import free_ports
 from tests.client.ring_files.backups.bucket_support import TOKEN, URL, MessageTestCase
 from tests.client.ring_files.backups.support import backup_of
+from tests.selection import slow
 from tests.support.buckets.endpoints import ACCESS_KEY, SECRET_KEY, Endpoint
 from tests.support.buckets.faults import SLOW_DOWN, refusal
 from tests.support.buckets.proxy import Reply, running_proxy
@@ -29,6 +30,7 @@ class ReplyTests(MessageTestCase):
         """Like S3, repeat the request's headers."""
         self.proxy.handle = lambda it: refusal(status, code, f"{details}<Sent>{it.headers}</Sent>")
 
+    @slow
     def test_each_refusal_is_explained_and_is_not_retried(self):
         for cause, *reply in (
             ("the bucket does not exist", 404, "NoSuchBucket"),
@@ -65,6 +67,7 @@ class ReplyTests(MessageTestCase):
                 self.refuse(status, code, f"<Message>{message.format(action)}</Message>")
                 self.assertNotIn("s3:P", str(self.assert_names(f"kms:{action}", *call)))
 
+    @slow
     def test_an_unusable_kms_key_is_named_for_writes_and_reads(self):
         for cause, status, code in (
             ("KMS key is disabled; enable it", 400, "KMS.DisabledException"),

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 from tests.client.ring_files.backups.bucket_support import URL, MessageTestCase
+from tests.selection import slow
 from tests.support.buckets.proxy import Reply
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.named_rings.errors import BucketError
@@ -87,12 +88,14 @@ class LinkTests(MessageTestCase):
         self.most_in_parallel(lambda: self.upload(bytes(1000)), 0)
         self.assertEqual(self.most_in_parallel(self.upload, CHUNK_BYTES / SLOW_RATE), 1)
 
+    @slow
     def test_a_fast_link_carries_sixteen_transfers(self):
         self.assert_all_in_parallel(self.download)
         self.assert_all_in_parallel(lambda: self.upload(b"small"))
         for count in (1, 4, 16):
             self.assert_all_in_parallel(self.upload, count)
 
+    @slow
     def test_a_link_that_has_become_slow_carries_one_transfer_at_a_time(self):
         for transfer in (self.upload, self.download):
             self.most_in_parallel(transfer, 0)
@@ -100,6 +103,7 @@ class LinkTests(MessageTestCase):
             transfer()
             self.assertEqual(self.most_in_parallel(transfer, CHUNK_BYTES / SLOW_RATE), 1)
 
+    @slow
     def test_a_stalled_upload_makes_the_next_ones_run_alone(self):
         self.most_in_parallel(self.upload, 0)
         self.proxy.handle = self.stall

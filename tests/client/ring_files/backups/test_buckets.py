@@ -97,6 +97,7 @@ class LatePutTests(BucketTestCase):
 
 
 class MemoryTests(BucketTestCase):
+    @slow
     def test_an_idle_vnode_makes_no_request_until_its_hourly_look(self):
         self.run_round(self.a)
         requests = self.record()
@@ -111,6 +112,7 @@ class MemoryTests(BucketTestCase):
         }
         self.assertEqual(listed, {"", *map(str, range(SIZE))})
 
+    @slow
     def test_a_bucket_that_is_put_back_gets_the_newest_state_again(self):
         self.a.back_up({"x": b"1"})
         earlier = content(self.backup)

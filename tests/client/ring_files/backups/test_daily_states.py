@@ -11,6 +11,7 @@ from tests.client.ring_files.backups.support import (
     Machine,
     backup_of,
 )
+from tests.selection import slow
 from uring.client.named_rings.errors import BackupError, CopiedDisk
 from uring.client.ring_files.backups.shared import stores
 from uring.client.sync import FolderStorage
@@ -82,6 +83,7 @@ class FolderTests(DailyStates, BackupTestCase):
         self.assertEqual(self.manifests(), before)
 
 
+@slow
 class BucketTests(DailyStates, BucketTestCase):
     def fill_up(self, until):
         def handle(request):

@@ -35,6 +35,7 @@ from tests.client.ring_files.backups.support import (
 )
 from tests.client.ring_files.backups.worker_support import WorkerTestCase
 from tests.client.ring_files.folders.support import fill
+from tests.selection import slow
 from tests.support.waiting import wait_until
 from uring.cli.main import main
 from uring.client.named_rings.errors import BackupError
@@ -188,6 +189,7 @@ class LogTests(MirrorTestCase):
         self.application = Application(self, self.path)
         self.assert_backs_up(update(20), [20])
 
+    @slow
     def test_an_unchanged_file_without_its_log_is_compared_with_the_same_mirror(self):
         before = self.mirrors()
         for has_journal in (False, True):
@@ -371,6 +373,7 @@ class OtherProgramTests(MirrorTestCase):
         (mirror,) = self.mirrors()
         harm(mirror)
 
+    @slow
     def test_a_mirror_that_was_changed_between_passes_is_made_again(self):
         for harm in (*HARMS, write_unnoticed):
             self.harm_mirror(harm)
@@ -388,12 +391,15 @@ class OtherProgramTests(MirrorTestCase):
             self.after_first(owner, name, lambda harm=harm: self.harm_mirror(harm))
             self.assert_backs_up(f"{statements}; {update(20)}", [1, 20])
 
+    @slow
     def test_a_mirror_that_is_changed_before_its_log_is_applied_is_not_stored(self):
         self.check_harm_after(Mirror, "is_continued_by", "SELECT 1")
 
+    @slow
     def test_a_mirror_that_is_changed_before_it_is_hashed_is_not_stored(self):
         self.check_harm_after(Mirror, "recover", "SELECT 1")
 
+    @slow
     def test_a_mirror_that_is_changed_during_a_comparison_is_not_stored(self):
         self.check_harm_after(sqlite_copies._Attempt, "_check", RESTART)
 

@@ -10,7 +10,7 @@ from tests.client.ring_files.backups.both_stores import for_both_stores
 from tests.client.ring_files.backups.mirror_support import CHUNK, FILL, PAGE, RESTART, ROWS, update
 from tests.client.ring_files.backups.patch_support import SCATTER, SCATTERED, PatchTestCase
 from tests.client.ring_files.backups.support import DAY, HOUR, RING
-from tests.selection import property_test
+from tests.selection import property_test, slow
 from tests.support.properties import examples
 from uring.client.ring_files.backups.child_process import patching, sqlite_mirrors, written_blocks
 from uring.client.ring_files.backups.child_process.sqlite_mirrors import COMPARISON_SECONDS
@@ -32,6 +32,7 @@ class WritingTests(PatchTestCase):
         self.assertEqual(self.new_objects(), (4, 2))
         self.assert_is_current()
 
+    @slow
     def test_under_steady_writes_no_pass_is_large_and_old_patches_are_dropped(self):
         for _ in range(12):
             self.back_up(f"{RESTART}; {SCATTER}")
@@ -71,6 +72,7 @@ class WritingTests(PatchTestCase):
         self.assertEqual(writer.store_patch(b"same"), writer.store_patch(b"same"))
         self.assertEqual(len(list(self.backup.glob("1/*.tmp"))), 1)
 
+    @slow
     def test_a_file_that_shrinks_and_grows_with_zeros_loses_its_old_end(self):
         self.patch(patching, "CHUNKS_PER_PATCH", 0)
         self.application.run("CLOSE")
@@ -113,6 +115,7 @@ class FallbackTests(PatchTestCase):
         self.assertEqual(self.new_objects(), (2, 1))
         self.assert_is_current()
 
+    @slow
     def test_an_entry_never_has_more_patches_than_chunks(self):
         self.patch(patching, "CHUNKS_PER_PATCH", 0)
         counts = []

@@ -14,6 +14,7 @@ from tests.client.ring_files.backups.support import (
     failing,
 )
 from tests.client.ring_files.folders.support import content, fill
+from tests.selection import slow
 from uring.client.named_rings.errors import BackupError
 from uring.client.ring_files.backups.child_process import pruning
 from uring.client.ring_files.backups.child_process.capture import Capture
@@ -160,6 +161,7 @@ class PruningTests(BackupTestCase):
         self.a.back_up({"x": b"22"})
         self.assertEqual(self.manifests(), [1, 2])
 
+    @slow
     def test_a_tenures_last_state_stays_for_30_days_while_its_successors_expire(self):
         self.a.back_up({"x": b"1"})
         for day in range(30):

@@ -23,6 +23,7 @@ from tests.client.ring_files.backups.rollback_cases import (
 from tests.client.ring_files.backups.rollback_rules import Expected, Request, State, stem_of
 from tests.client.ring_files.backups.support import RING, BackupTestCase, Machine, notes
 from tests.client.ring_files.folders.crashes import crashing_at
+from tests.selection import slow
 from uring.cli.exit_codes import Stop
 from uring.cli.rings.orders.preview import Preview, Rollback
 from uring.cli.rings.orders.undoing import explain_undo
@@ -287,6 +288,7 @@ class RollbackTestCase(BackupTestCase):
         return stem in State.of(self.case.live).databases - State.of(self.case.last).databases
 
 
+@slow
 class PropertyTests(RollbackTestCase):
     def test_a_rollback_and_its_undo_change_exactly_the_selected_files(self):
         for seed in SEEDS:
@@ -336,12 +338,15 @@ class RareCaseTests(RollbackTestCase):
     def test_new_companions_alone_need_force(self):
         self.check("8", "7 7.wal", "7 7.wal", "no match")
 
+    @slow
     def test_a_stray_log_does_not_return_to_a_database_that_stays(self):
         self.check("7-wal", "7=", "7-wal", "obstacle, swapped")
 
+    @slow
     def test_the_undo_returns_a_stray_log_that_has_made_way_for_a_database(self):
         self.check("7=", "7/ 7-wal 7-wal.1", "7", "swapped")
 
+    @slow
     def test_a_longer_number_is_no_companion(self):
         self.check("7 70", "7 70", "7", "swapped")
 
@@ -351,6 +356,7 @@ class RareCaseTests(RollbackTestCase):
     def test_a_name_with_brackets_is_literal_also_if_only_the_last_backup_has_it(self):
         self.check("a1", "a1 a[1]", "a[1]", "swapped", force=True)
 
+    @slow
     def test_a_database_returns_with_the_commits_of_its_log(self):
         self.check("7= 8=", "7= 8=", "7", "swapped", exclude=("*-wal",))
         self.roll_back(Rollback(RING, str(self.backup), self.before, 1, ("7",)))

@@ -8,6 +8,7 @@ import zlib
 import msgspec
 
 from tests.client.ring_files.folders.support import FolderTestCase, content, fill, piece_of
+from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.named_rings import state_file, storage_watch
 from uring.client.named_rings.storage import Binding, StorageLink
@@ -231,6 +232,7 @@ class JoinTests(FolderTestCase):
         self.assertLessEqual(before.items(), content(self.base / "source").items())
         return str(caught.exception)
 
+    @slow
     def test_files_move_to_the_next_worker_and_are_deleted_at_the_first(self):
         files = {"a": None, "a/b": os.urandom(PIECE_BYTES + 1)}
         with self.join(self.source, "a") as first:
@@ -249,6 +251,7 @@ class JoinTests(FolderTestCase):
         for directory in ("source", "source/0", "link/ring"):
             self.assertIn("side by side", self.refusal(ValueError, self.source, "a", directory))
 
+    @slow
     def test_a_root_accepts_its_worker_again_but_no_other(self):
         for _ in range(2):
             with self.join(self.source, "a"):
@@ -266,6 +269,7 @@ class JoinTests(FolderTestCase):
             self.assertEqual(os.listdir(self.base / "source"), ["worker.json"])
         self.assertIn("belongs to the worker 'a'", self.refusal(Conflict, self.source, "b"))
 
+    @slow
     def test_a_missing_root_or_a_new_volume_beside_a_used_directory_is_refused(self):
         with self.join(self.source, "a") as worker, worker.serving(vnode=0):
             fill(self.source.path(0), {"a": b"x"})
@@ -274,11 +278,13 @@ class JoinTests(FolderTestCase):
         fill(self.base, {"target/lost+found": None})
         self.assertIn("missing or empty", self.refusal(Conflict, self.target, "a"))
 
+    @slow
     def test_a_later_worker_with_unknown_files_is_refused(self):
         fill(self.source.path(1), {"a": b"x"})
         with self.join(self.target, "a"):
             self.assertIn("has data in vnode 1", self.refusal(Conflict, self.source, "b"))
 
+    @slow
     def test_a_lost_root_of_disposable_data_is_reported_until_it_returns(self):
         self.patch(storage_watch, "CHECK_SECONDS", 0.01)
         self.ring = self.client.ring("cache")

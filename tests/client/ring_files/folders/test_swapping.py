@@ -9,6 +9,7 @@ from unittest.mock import patch
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.ring_files.folders.crashes import crashing_at
+from tests.selection import slow
 from tests.support.disk import directory_in_memory
 from uring.client.named_rings.errors import FilesInUse, LoadRefused
 from uring.client.ring_files.backups.shared.options import Patterns
@@ -55,6 +56,7 @@ class SwapTests(SynchronousTestCase):
             return True
         return False
 
+    @slow
     def test_a_restart_after_any_step_has_all_old_or_all_new_files(self):
         both = TENANT | NEIGHBOR
         for live, patterns, swapped in (

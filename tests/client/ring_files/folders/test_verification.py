@@ -11,6 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from tests.client.ring_files.folders.support import FolderTestCase, content, fill, write_sparse
+from tests.selection import slow
 from uring.client.named_rings.errors import StorageRefused
 from uring.client.ring_files.folders import dumping, loading
 from uring.client.ring_files.folders import pieces as pieces_module
@@ -99,6 +100,7 @@ class PlantedFaultTests(VerificationTestCase):
         else:
             self.assertEqual(content(self.target.path(1)), content(self.folder), case)
 
+    @slow
     def test_a_small_file_arrives_intact_or_is_refused(self):
         self.victim.write_bytes(b"small")
         self.check_all_faults()
@@ -107,10 +109,12 @@ class PlantedFaultTests(VerificationTestCase):
         self.victim.touch()
         self.check_all_faults()
 
+    @slow
     def test_a_file_of_several_parts_arrives_intact_or_is_refused(self):
         self.victim.write_bytes(b"a" * 4096 + b"b" * 4096 + b"c" * 10 + b"\0")
         self.check_all_faults()
 
+    @slow
     def test_a_sparse_file_arrives_intact_or_is_refused(self):
         write_sparse(self.victim, 40_000, [8192, 20_480])
         self.check_all_faults()
