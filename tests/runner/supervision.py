@@ -15,6 +15,7 @@ from functools import wraps
 
 from twisted.internet.process import Process, PTYProcess
 from twisted.python.failure import Failure
+from twisted.trial import _synctest
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.runner.cpu_time import Meter
@@ -36,6 +37,9 @@ def supervise_tests(measurements):
     """Supervise all later tests of this process.  ``measurements`` is the path of the file."""
     os.environ.update(leftovers.marker())
     gc.set_threshold(*GC_THRESHOLDS)
+    # Before each test, trial visits thousands of modules to forget the warnings that they have
+    # issued.  Python does that by itself when trial then changes the filters.
+    _synctest._setWarningRegistryToNone = lambda modules: None
     for process_class in (subprocess.Popen, Process, PTYProcess):
         _call_before(process_class, "__init__", lambda _: leftovers.process_used.set())
     _call_before(Host, "ask", lambda host: leftovers.share(host._process.pid))
