@@ -143,6 +143,7 @@ class PlainTrialTests(SynchronousTestCase):
         self.assertNotEqual(done.returncode, 0)
         self.assertIn("Run bin/test", done.stdout + done.stderr)
 
+    @slow
     def test_trial_uring_fails_and_says_where_the_tests_are(self):
         done = self.trial("uring")
         self.assertNotEqual(done.returncode, 0)

@@ -7,7 +7,6 @@ from tests.contract.setups import SETUPS
 from tests.selection import slow
 from tests.support.waiting import TimedOut
 
-QUICK_SETUPS = ("django-sqlite",)
 SAMPLES = {
     ("django-pool", "killed"): {"only": "atomic_job"},
     ("async-postgres", "answer-lost"): {"only": "atomic_job"},
@@ -20,6 +19,7 @@ SAMPLES = {
 """The statements at which the slow tests inject each fault.  ``tox -e contract`` tries all."""
 
 
+@slow
 class GuaranteeTests(SynchronousTestCase):
     """Has a test for each setup."""
 
@@ -39,13 +39,10 @@ def add_test(case, name, setup, fault, **options):
 
     test.__name__ = name.replace("-", "_")
     setattr(case, test.__name__, test)
-    return test
 
 
 for setup in SETUPS:
-    added = add_test(GuaranteeTests, f"test_guarantees_hold_in_{setup}", setup, NO_FAULT)
-    if setup not in QUICK_SETUPS:
-        slow(added)
+    add_test(GuaranteeTests, f"test_guarantees_hold_in_{setup}", setup, NO_FAULT)
 
 for (setup, fault), options in SAMPLES.items():
     add_test(FaultTests, f"test_{setup}_survives_{fault}", setup, fault, **options)

@@ -298,6 +298,7 @@ class CommandTests(CommandTestCase):
         self.endpoints = addresses[0]
         await self.uring("members", code=4)
 
+    @slow
     async def test_unreachable(self) -> None:
         """Where no node answers nothing was done, and the exit code says so."""
         (dead,) = free_ports(1)

@@ -378,6 +378,7 @@ class ResponseTests(SiteTestCase):
 
     timeout = TEST_SECONDS
 
+    @slow
     async def test_cases(self) -> None:
         """Each status is as expected, and each body as described."""
         for operation in OPERATIONS:

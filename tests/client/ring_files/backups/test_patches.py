@@ -259,6 +259,7 @@ class RandomHistoryTests(PatchTestCase):
         }
         chance.choices(list(steps), list(steps.values()))[0]()
 
+    @slow
     @property_test
     def test_each_state_equals_the_database_for_as_long_as_it_is_kept(self):
         self.patch(patching, "CHUNKS_PER_PATCH", 1)
