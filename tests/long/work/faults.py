@@ -242,6 +242,8 @@ async def on_etcd(workers, asked):
             await Rest(workers.reactor, addresses[:1]).insist("GET", "/kv/any")
 
         with first, second:
+            for address in addresses:
+                await Rest(workers.reactor, [address]).insist("GET", "/kv/any")
             run = Run(workers, asked, addresses, addresses)
             wrong = [each async for each in recipes.try_routes(run.rest, url)]
             figures, violations = await run.check(asked.faults // 10, kill_node)
