@@ -50,8 +50,5 @@ def without_subscriptions(app: Celery[Any]) -> Iterator[None]:
     backend: Any = app.backend
     if not isinstance(backend.add_pending_result, _Subscriber):
         backend.add_pending_result = _Subscriber(backend.add_pending_result)
-    previous = _is_sending.set(True)
-    try:
+    with _is_sending.set(True):
         yield
-    finally:
-        _is_sending.reset(previous)

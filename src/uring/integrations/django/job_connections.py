@@ -42,11 +42,10 @@ def _call(work: Callable[[Any], object], holder: Any) -> object:
 def call_and_clean_up[T](function: Callable[..., T], *arguments: object) -> T:
     """Call project code in one of uring's threads, and close its connections afterwards."""
     close_old_connections()
-    previous = _in_job.set(True)
     try:
-        return function(*arguments)
+        with _in_job.set(True):
+            return function(*arguments)
     finally:
-        _in_job.reset(previous)
         # Close persistent connections too, because the thread exits now and would leak them.
         for each in connections.all(initialized_only=True):
             release(each)

@@ -24,8 +24,5 @@ def reads_from_primary() -> Iterator[None]:
     routers = ROUTERS.get(router)
     if routers and not any(isinstance(each, _PrimaryRouter) for each in routers):
         ROUTERS.set(router, [_PrimaryRouter(), *routers])
-    previous = _is_active.set(True)
-    try:
+    with _is_active.set(True):
         yield
-    finally:
-        _is_active.reset(previous)

@@ -178,11 +178,8 @@ class AtomicJob:
             return
         timer = RunningTimer(self.backend, connection, timer_digest(run.name, str(run.timer)))
         timer.check_before_job(run)
-        previous = running_timer.set(timer)
-        try:
+        with running_timer.set(timer):
             yield
-        finally:
-            running_timer.reset(previous)
         timer.check_before_commit()
 
     def _skip(self, error: Exception) -> None:

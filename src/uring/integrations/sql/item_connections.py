@@ -37,12 +37,11 @@ def turn_to_connect(backend: Backend, item: Any) -> Iterator[Callable[[], None]]
     def leave() -> None:
         backend.wait(queue.leave(turn))
 
-    previous = _has_turn.set(True)
     try:
-        backend.wait(queue.enter(turn, core_of(item)))
-        yield leave
+        with _has_turn.set(True):
+            backend.wait(queue.enter(turn, core_of(item)))
+            yield leave
     finally:
-        _has_turn.reset(previous)
         leave()
 
 

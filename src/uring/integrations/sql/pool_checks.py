@@ -20,11 +20,8 @@ _asking: ContextVar[Connection | None] = ContextVar("asking", default=None)
 
 @contextmanager
 def checking_out(connection: Connection) -> Iterator[None]:
-    previous = _asking.set(connection)
-    try:
+    with _asking.set(connection):
         yield
-    finally:
-        _asking.reset(previous)
 
 
 @frozen

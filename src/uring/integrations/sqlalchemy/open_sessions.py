@@ -49,11 +49,8 @@ _is_immediate_call: ContextVar[bool] = ContextVar("is_immediate_call", default=F
 
 @contextmanager
 def immediate_call() -> Iterator[None]:
-    previous = _is_immediate_call.set(True)
-    try:
+    with _is_immediate_call.set(True):
         yield
-    finally:
-        _is_immediate_call.reset(previous)
 
 
 def track_sessions() -> None:
