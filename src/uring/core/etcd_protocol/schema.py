@@ -7,11 +7,10 @@ from typing import TYPE_CHECKING, Any, NoReturn, get_args, get_origin, get_type_
 from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto as Field
 from google.protobuf.descriptor_pool import DescriptorPool
-from google.protobuf.message import DecodeError
+from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
 if TYPE_CHECKING:
-    from google.protobuf.message import Message
 
     class _Base(Message):
         def __init__(self, **fields: Any) -> None: ...

@@ -1,15 +1,14 @@
 """Assignment sets whose item changes commit with Django's transactions, and their handlers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Unpack, overload
+from typing import Any, Unpack, overload
 
 from attrs import define, field
 from django.db import DEFAULT_DB_ALIAS
 
+from uring.client.sync.facade import JobResult
 from uring.core.recipes.values import Data
 from uring.integrations.application.item_sets import BaseAssignmentSet
 from uring.integrations.application.options import AssignmentOptions, ItemHandlerOptions
@@ -18,10 +17,7 @@ from uring.integrations.django.outbox import Target
 from uring.integrations.django.project import project
 from uring.integrations.sql.owned_items import BaseOwnedItem, fenced_transaction
 
-if TYPE_CHECKING:
-    from uring.client.sync.facade import JobResult
-
-    _Handler = Callable[["OwnedItem[Data]"], JobResult]
+_Handler = Callable[["OwnedItem[Data]"], JobResult]
 
 
 class OwnedItem(BaseOwnedItem[Data]):

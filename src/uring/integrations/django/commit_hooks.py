@@ -3,10 +3,10 @@
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count
-from typing import TYPE_CHECKING
 
 from attrs import define, field
 from django.db import DEFAULT_DB_ALIAS, connections
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from uring.integrations.private_parts import (
     ATOMIC_BLOCKS,
@@ -17,9 +17,6 @@ from uring.integrations.private_parts import (
     SAVEPOINT_IDS,
 )
 from uring.integrations.sql.outbox import Outbox
-
-if TYPE_CHECKING:
-    from django.db.backends.base.base import BaseDatabaseWrapper
 
 
 @define(eq=False, slots=False)

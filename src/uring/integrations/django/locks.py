@@ -1,14 +1,12 @@
 """Combines a uring lock with a Django transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from django.db import DEFAULT_DB_ALIAS
 
+from uring.client.sync import Lock
 from uring.client.wrappers import core_of
 from uring.core.recipes.argument_checks import TTL_SECONDS
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database
@@ -16,9 +14,6 @@ from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.lazy_client import client
 from uring.integrations.django.plain_locks import fenced_locks
 from uring.integrations.sql.atomic_lock import fenced_lock
-
-if TYPE_CHECKING:
-    from uring.client.sync import Lock
 
 
 @contextmanager

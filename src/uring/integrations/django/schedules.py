@@ -1,19 +1,15 @@
 """The ``@schedule`` decorator for Django projects."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Unpack
+from typing import Unpack
 
 from django.db import DEFAULT_DB_ALIAS
 
+from uring.client.sync import Run
+from uring.client.sync.facade import JobResult
 from uring.integrations.application.options import ScheduleOptions
 from uring.integrations.application.schedules import declare_schedule
 from uring.integrations.django.project import project
-
-if TYPE_CHECKING:
-    from uring.client.sync import Run
-    from uring.client.sync.facade import JobResult
 
 
 def schedule[F: Callable[[Run], JobResult]](

@@ -1,14 +1,13 @@
 """Assignment sets whose item changes commit with a SQLAlchemy session."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Unpack, overload
+from typing import Any, Unpack, overload
 
 from sqlalchemy.orm import Session
 
+from uring.client.sync.facade import JobResult
 from uring.core.recipes.values import Data
 from uring.integrations.application.item_sets import BaseAssignmentSet
 from uring.integrations.application.options import ItemHandlerOptions
@@ -16,10 +15,7 @@ from uring.integrations.sql.owned_items import BaseOwnedItem
 from uring.integrations.sqlalchemy.backend import SessionBackend
 from uring.integrations.sqlalchemy.transactions import item_transaction
 
-if TYPE_CHECKING:
-    from uring.client.sync.facade import JobResult
-
-    _Handler = Callable[["OwnedItem[Data]"], JobResult]
+_Handler = Callable[["OwnedItem[Data]"], JobResult]
 
 
 class OwnedItem(BaseOwnedItem[Data]):
