@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 from msgspec import Raw
 
+from uring.core.recipes.stored_json import decoder
 from uring.errors import BadRequest
 
 ADDRESS_BYTES_MAX = 300
@@ -16,15 +17,10 @@ _ECHO_MAX = 150
 _TOO_LONG = re.compile(r"Expected str of length <= (?P<limit>\d+) - at \$\.?(?P<field>.+)")
 
 
-@cache
-def _decoder(shape: Any) -> msgspec.json.Decoder[Any]:
-    return msgspec.json.Decoder(shape)
-
-
 def decode[T](data: bytes | Raw, shape: type[T]) -> T:
     """Decode the JSON in ``data`` as the type ``shape``."""
     try:
-        found: T = _decoder(shape).decode(data)  # type: ignore[arg-type]
+        found: T = decoder(shape).decode(data)  # type: ignore[arg-type]
         return found
     except msgspec.ValidationError as error:
         # Some clients write the integer 5 as 5.0, so decode again and accept whole floats in

@@ -37,6 +37,7 @@ from uring.core.watch import Notification, Sink, Subscription, Watch
 from uring.errors import Forbidden, Overloaded, TooLarge, UringError
 from uring.request_handlers.encoding.values import dumps
 from uring.request_handlers.websocket.work.messages import Item, ItemChanges, Items, Notice, Start
+from uring.utils.batching import batched_by_size
 
 PAGE_BYTES_MAX = 128 << 10
 """How much is read at a time."""
@@ -332,13 +333,6 @@ class _Feed(Sink):
 
 def _split(entries: Iterable[Item | str]) -> Iterator[list[Any]]:
     """Yield the encoded ``entries``, in one list for each message."""
-    part: list[Raw] = []
-    size = 0
-    for text in map(dumps, entries):
-        if part and size + len(text) > MESSAGE_BYTES:
-            yield part
-            part, size = [], 0
-        part.append(Raw(text))
-        size += len(text) + len(",")
-    if part:
-        yield part
+    encoded = map(Raw, map(dumps, entries))
+    # Each entry counts with a comma, which the last one does not need.
+    return batched_by_size(encoded, lambda entry: len(entry) + 1, MESSAGE_BYTES + 1)
