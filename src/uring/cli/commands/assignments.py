@@ -1,5 +1,3 @@
-"""The command ``uring assignments``."""
-
 from contextlib import suppress
 from typing import Any
 

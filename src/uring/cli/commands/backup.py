@@ -1,5 +1,3 @@
-"""The command ``uring backup``."""
-
 import shutil
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -1,5 +1,3 @@
-"""The command ``uring bench``."""
-
 import math
 import os
 import re

@@ -1,5 +1,3 @@
-"""The command ``uring cas``."""
-
 import click
 
 from uring.cli import exit_codes

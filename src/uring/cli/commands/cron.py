@@ -1,5 +1,3 @@
-"""The command ``uring cron``."""
-
 from queue import SimpleQueue
 from typing import Any, get_args
 

@@ -1,5 +1,3 @@
-"""The command ``uring docs``."""
-
 import click
 
 from uring.cli import manual

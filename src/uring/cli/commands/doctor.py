@@ -1,5 +1,3 @@
-"""The command ``uring doctor``."""
-
 import time
 from typing import TYPE_CHECKING
 

@@ -1,5 +1,3 @@
-"""The command ``uring elect``."""
-
 from contextlib import suppress
 
 import click

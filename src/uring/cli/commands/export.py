@@ -1,5 +1,3 @@
-"""The command ``uring export``."""
-
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import suppress

@@ -1,5 +1,3 @@
-"""The command ``uring files``."""
-
 from pathlib import Path
 
 import click

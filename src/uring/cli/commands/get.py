@@ -1,5 +1,3 @@
-"""The command ``uring get``."""
-
 from typing import Any
 
 import click

@@ -1,5 +1,3 @@
-"""The command ``uring incident``."""
-
 import math
 import sys
 from pathlib import Path

@@ -1,5 +1,3 @@
-"""The command ``uring init``."""
-
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

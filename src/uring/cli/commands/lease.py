@@ -1,5 +1,3 @@
-"""The command ``uring lease``."""
-
 import click
 
 from uring.cli.output import age, key_text, show, show_list

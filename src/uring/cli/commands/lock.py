@@ -1,5 +1,3 @@
-"""The command ``uring lock``."""
-
 import logging
 from contextlib import suppress
 from queue import SimpleQueue

@@ -1,5 +1,3 @@
-"""The command ``uring locks``."""
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,5 +1,3 @@
-"""The command ``uring put``."""
-
 import os
 
 import click

@@ -1,5 +1,3 @@
-"""The command ``uring restore``."""
-
 import os
 import time
 from pathlib import Path

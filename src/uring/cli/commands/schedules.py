@@ -1,5 +1,3 @@
-"""The command ``uring schedules``."""
-
 from typing import Any
 
 import click

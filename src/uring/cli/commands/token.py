@@ -1,5 +1,3 @@
-"""The command ``uring token``."""
-
 import click
 
 from uring.cli.output import show, show_list

@@ -1,5 +1,3 @@
-"""The command ``uring txn``."""
-
 from typing import IO, Any
 
 import click

@@ -1,5 +1,3 @@
-"""The command ``uring up``."""
-
 from pathlib import Path
 
 import click

@@ -1,5 +1,3 @@
-"""The command ``uring watch``."""
-
 import sys
 from contextlib import suppress
 from typing import Any

@@ -1,5 +1,3 @@
-"""The command ``uring work``."""
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from threading import Semaphore
