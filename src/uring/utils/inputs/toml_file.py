@@ -13,7 +13,6 @@ FOLDER = "${config_dir}"
 
 Such paths stay valid when the directory is moved.
 """
-_PLACE = re.compile(r"(?s)(.*) \(at (?:line (\d+), column (\d+)|end of document)\)")
 _HINTS = (
     (re.compile("[\u2018\u2019\u201c-\u201e]"), 'use straight quotes, such as "text"'),
     (re.compile("\u00a0"), "replace the no-break space with a space"),
@@ -40,7 +39,7 @@ class TomlFile:
             # that error here, rather than later while formatting an error message.
             str(self.content)
         except tomllib.TOMLDecodeError as problem:
-            raise self._syntax_error(str(problem), text) from None
+            raise self._syntax_error(problem) from None
         except RecursionError:
             line = max(range(len(self._lines)), key=self._brackets) + 1
             raise InputError(self.name, "lists or tables are nested too deeply", line) from None
@@ -68,12 +67,11 @@ class TomlFile:
     def _brackets(self, index: int) -> int:
         return sum(map(self._lines[index].count, "[{."))
 
-    def _syntax_error(self, message: str, text: str) -> InputError:
-        found = _PLACE.fullmatch(message)
-        if found is None:
-            return InputError(self.name, f"not valid TOML: {message}")
-        line, column = (int(found[2]), int(found[3])) if found[2] else place_after(text.rstrip())
-        cause = found[1][:1].lower() + found[1][1:100]
+    def _syntax_error(self, problem: tomllib.TOMLDecodeError) -> InputError:
+        line, column = problem.lineno, problem.colno
+        if problem.pos >= len(problem.doc):
+            line, column = place_after(problem.doc.rstrip())
+        cause = problem.msg[:1].lower() + problem.msg[1:100]
         if cause == "cannot overwrite a value":
             return InputError(self.name, "this key is set twice; remove one of the lines", line)
         start = self._lines[line - 1][:1000]
