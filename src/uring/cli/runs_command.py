@@ -14,7 +14,8 @@ class RunsCommand(click.Command):
             rest = super().parse_args(context, args)
         except click.NoSuchOption as error:
             if "--" not in words:
-                error.message += f"  If it is not meant for uring, {_HINT}."
+                advice = f"  If it is not meant for uring, {_HINT}."
+                error.message += advice  # type: ignore[misc]
             raise
         command = context.params.get("command")
         if command and command != words[-len(command) :] and not context.resilient_parsing:
