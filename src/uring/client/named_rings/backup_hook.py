@@ -30,11 +30,11 @@ class RunningBackup(Protocol):
 
 
 class BackupHook(ABC):
-    """Starts a storage's backup.  The worker finds it in the storage's ``_uring_backup``."""
+    """A storage's attribute ``_uring_backup``, through which the worker starts its file backup."""
 
     @abstractmethod
     def start(self, resources: Resources, membership: Membership) -> RunningBackup:
-        """Called after the worker's first join, before it opens any vnode."""
+        """Start the file backup, after the worker's first join and before it serves any vnode."""
 
 
 def backup_hook_of(storage: object) -> BackupHook | None:

@@ -1,4 +1,4 @@
-"""The errors of named rings."""
+"""The errors of named rings, their storage and its file backup."""
 
 from __future__ import annotations
 

@@ -60,8 +60,7 @@ class RingFollower:
         self._calls = RingCalls(context, name)
         self._read_at = 0
         self._wanted = 0
-        """The sequence number of the last read that is needed.  Reads go on until it has
-        started."""
+        """How many reads of the ring must have started, in total, to satisfy all callers so far."""
         self._started = 0
         self._finished = 0
         self._error: UringError | None = None
@@ -179,8 +178,9 @@ class RingFollower:
                     await self._pause()
 
     async def _matters(self, change: Change) -> bool:
-        """Return whether to reread the ring.  Announced progress counts only during ``until``."""
+        """Return whether a change that the watch has reported requires reading the ring again."""
         is_progress = change.event.get("Changed", {}).get("is_progress")
+        # Only callers of ``until`` care about the progress that workers announce.
         if is_progress and not self._progress_waiters:
             return False
         running = self._started  # this read may well include the change

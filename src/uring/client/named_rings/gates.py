@@ -91,7 +91,7 @@ class Gates:
         return vnode in self._open
 
     def is_idle(self, vnode: int) -> bool:
-        """Return whether the vnode has no open block, not even one from an earlier ownership."""
+        """Return whether no block is open on the vnode, even from before its gate was closed."""
         return not self._blocks.get(vnode)
 
     def blocks(self, vnode: int) -> frozenset[object]:
@@ -147,8 +147,9 @@ class Gates:
 FIRST_SECONDS = 0.1
 SECOND_SECONDS = 2.0
 SECONDS_MAX = 64.0
+# Polling is used because a notification would slow down every block.
 POLL_SECONDS = 0.1
-"""How often to check on blocks that delay a handoff.  Notifying would slow down every block."""
+"""How often to check whether the blocks that delay a handoff have exited."""
 REPORTED_SECONDS = 6.0
 
 
@@ -165,7 +166,7 @@ class DrainPolicy(Protocol):
         """Return how long the vnode's drain may take."""
 
     def draining(self, numbers: Sequence[int]) -> AbstractContextManager[None]:
-        """Return a context manager that spans a drain, and may abort it by reopening the gates."""
+        """Return a context manager to hold while these vnodes drain.  It may abort the drain."""
 
     def forget(self, number: int) -> None: ...
 
@@ -184,7 +185,7 @@ class _Failure:
 
 
 class Drains:
-    """The :class:`DrainPolicy` of a worker without a router, which only waits for the blocks."""
+    """The default drain policy: waits for the open blocks, and longer after each failed drain."""
 
     def __init__(self, gates: Gates, problems: ProblemGroup, seconds: Callable[[], float]) -> None:
         self._seconds = seconds

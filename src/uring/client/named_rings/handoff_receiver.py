@@ -57,8 +57,8 @@ class TransferService:
         self._vnodes = vnodes
         self._get_session = get_session
         self._attempts: dict[int, tuple[int, int]] = {}
-        """For each vnode, the lease of its last sender, and the number of that sender's newest
-        attempt, so that a delayed older one is refused."""
+        """The newest transfer accepted for each vnode, as the sender's lease and its attempt
+        number.  An older attempt that arrives late is refused."""
 
     async def handler_for(self, hello: Hello) -> ConnectionHandler:
         parties = hello.parties
@@ -92,7 +92,6 @@ class IncomingTransfer:
         self._channel = channel
         self._attempts = attempts
         self._generations: dict[int, int] = {}
-        """The generation of each vnode that is being received."""
         self._failed: dict[int, str] = {}
         """The reason for each vnode that was refused, or whose storage call has failed."""
 
@@ -125,14 +124,15 @@ class IncomingTransfer:
         return "the vnode is still in use" if method is None else f"{method} has not returned"
 
     def _abort_if_pointless(self) -> None:
-        """Abort if the sender can no longer commit, so that a silent sender blocks no vnode."""
+        """Close the connection if the sender can no longer commit the handoff."""
+        # Without this, a silent sender would keep the vnodes claimed.
         state = self._session.state
         may_commit = all(self._parties.may_commit(state, *it) for it in self._generations.items())
         if not (self._session.is_active and may_commit):
             self._channel.abort()
 
     async def _receive(self, offer: Offer, claimed: Sequence[int]) -> None:
-        """Check the offer, clear the vnodes, load the pieces, and mark the vnodes "received"."""
+        """Receive and store the vnodes of a sender's offer that this transfer has ``claimed``."""
         channel = self._channel
         state = await self._session.read()
         if not self._parties.are_alive(state):

@@ -30,19 +30,19 @@ from uring.errors import UringError
 CLOSED_SECONDS = 0.2
 """How long sending a batch should take.  Requests for its vnodes wait meanwhile."""
 CLOSED_SECONDS_MAX = 1.0
-"""Slow commits call for larger batches, but sending one should still take at most this long."""
+"""The limit on the time planned for sending a batch of vnodes, whose requests wait meanwhile."""
 OVERRUN_MAX = 2
-"""Once a batch has taken this many times as long as planned, its unsent vnodes are postponed."""
+"""Once sending a batch has taken this many times as long as planned, the rest of it is put off."""
 GROWTH_MAX = 16
-"""The batch size grows to at most this many times the number of vnodes that were just sent."""
+"""The largest factor by which the number of vnodes allowed in one transfer grows at a time."""
 STALL_SECONDS = 8.0
 """How long the transfer of a single vnode may make no progress.  Each failure doubles this."""
 BATCH_STALL_SECONDS = 2.0
-"""How long a batch may make no progress.  It is short, so that one vnode cannot block the
-others."""
+"""How long a transfer of several vnodes may make no progress.  It is short, so that one vnode
+cannot block the others."""
 SLOT_SECONDS = 1.0
-"""After a transfer has waited this long for blocks to exit, or for writes to its files to stop, it
-no longer counts towards the limit ``parallel``, so that another one can start."""
+"""How long a transfer may wait for its vnodes to fall idle before it stops counting towards the
+limit on simultaneous transfers, so that another one can start."""
 
 
 def create_drain_policy(resources: Resources) -> DrainPolicy:
@@ -71,7 +71,7 @@ class Handoffs:
         self._active: set[Transfer] = set()
         """The transfers that count towards ``parallel``, the limit on simultaneous transfers."""
         self._drained = 0
-        """How many transfers have closed their gates, and wait for a place in ``_active``."""
+        """How many transfers are ready to send, but wait for the limit on simultaneous ones."""
         self._batch_size = 1
         self._wanted_seconds = CLOSED_SECONDS
         self._attempts = 0
@@ -96,7 +96,7 @@ class Handoffs:
         self._retries.clear()
 
     def start(self, session: Session) -> None:
-        """Start as many transfers as ``parallel`` allows."""
+        """Start transfers for the vnodes that must move, up to the limit on simultaneous ones."""
         resources = self._resources
         self._withdraw_reports_of_dead_targets(session.state)
         if not resources.may_send:
@@ -111,7 +111,8 @@ class Handoffs:
             resources.vnode_tasks.start(batch, partial(self._run, session, transfer, target, batch))
 
     def _withdraw_reports_of_dead_targets(self, state: RingState) -> None:
-        """Stop reporting failed transfers to dead workers.  The cluster reports the cause."""
+        """Withdraw the problem reports about transfers whose target worker has died."""
+        # The cluster already reports the dead worker, which is the cause.
         for work in self._retries.failed():
             target = state.names.get(state.vnodes[work].target) if isinstance(work, int) else work
             if target not in state.processes:
@@ -154,7 +155,7 @@ class Handoffs:
         return self._retries.is_due(number) and not self._drains.is_postponed(number)
 
     def _is_reachable(self, target: str) -> bool:
-        """Return whether a transfer to ``target`` may start.  After a failure, only one may run."""
+        """Return whether a transfer to the worker ``target`` may start now."""
         if not self._retries.has_failed(target):
             return True
         return self._retries.is_due(target) and target not in self._transfers.values()
@@ -218,7 +219,7 @@ class Handoffs:
     async def _send_when_quiet(
         self, transfer: Transfer, number: int, closed_at: float, patience: float
     ) -> list[int]:
-        """Keep a vnode closed, and send it again whenever its files are no longer in use."""
+        """Retry sending a closed vnode once writes to its files stop.  Return it if it was sent."""
         deadline = self._restarts.deadline(number, closed_at)
         sent: list[int] = []
         while is_quiet := transfer.quiet_checks.get(number):
@@ -251,7 +252,7 @@ class Handoffs:
         return False
 
     async def _drain(self, transfer: Transfer, seconds: float) -> None:
-        """Wait for the open blocks.  During a long wait, let another transfer run instead."""
+        """Drain a transfer's vnodes for up to ``seconds``.  If that is slow, let others run."""
         resources = self._resources
         # The sockets that the last attempt has closed may have returned while this one connected.
         if any(map(self._drains.is_postponed, transfer.undrained)):
@@ -279,7 +280,6 @@ class Handoffs:
         return has_slot
 
     def _put_last(self, number: int) -> None:
-        """Move a vnode to the end of the queue of those that wait to be sent."""
         if number in self._outgoing:
             self._outgoing[number] = self._outgoing.pop(number)
 
@@ -310,8 +310,8 @@ class Transfer:
         self.failed: dict[int, str] = {}
         """Why each vnode that was left out of the transfer could not be sent."""
         self.quiet_checks: dict[int, Callable[[], bool]] = {}
-        """For each vnode whose files were being written to, a function that says if that is
-        over."""
+        """The vnodes that could not be sent because their files were being written to, each with a
+        function that returns whether the writes have stopped."""
         self._resources = resources
         self._session = session
         self.address = state.processes[target].address
@@ -326,7 +326,7 @@ class Transfer:
 
     @property
     def is_pointless(self) -> bool:
-        """Whether the commit has become impossible, as after a lost lease or a suspension."""
+        """Whether this handoff can no longer be committed, as after a lost lease."""
         generations = self._generations.items()
         may_commit = partial(self._parties.may_commit, self._session.state)
         return not (self._session.is_active and all(may_commit(*each) for each in generations))
@@ -340,7 +340,6 @@ class Transfer:
         self._channel.abort()
 
     async def connect(self) -> None:
-        """Connect to the target, and authenticate it."""
         resources = self._resources
         # Do not close any gate if the copy state that opens it again could not be written.
         await resources.stored_state.sync()
@@ -357,7 +356,7 @@ class Transfer:
         )
 
     async def reconnect(self) -> None:
-        """Connect again after :meth:`close`, for a new offer, which makes the target start over."""
+        """Open a new connection to the target, to start the transfer again from the beginning."""
         self._channel = Channel(self._resources.runtime)
         self.failed.clear()
         self.quiet_checks.clear()
@@ -372,7 +371,7 @@ class Transfer:
 
     @contextmanager
     def draining(self) -> Iterator[None]:
-        """Keep new blocks out of the accepted vnodes.  Afterwards, reopen those not yet closed."""
+        """Drain the transfer's vnodes in this context.  On exit, reopen those not yet closed."""
         resources = self._resources
         numbers = self._remaining()
         for number in numbers:
@@ -482,8 +481,8 @@ LONG_SECONDS = 8.0
 send it before the waiting requests time out, after ten seconds."""
 SHORT_SECONDS = 3.0
 LONG_INTERVAL_SECONDS = 60.0
-"""If writes to a vnode's files have not stopped within LONG_SECONDS, further attempts to send it
-wait only SHORT_SECONDS for them, until this much time has passed."""
+"""The minimum time between two long waits for writes to a vnode's files to stop.  The vnode is
+closed during such a wait, so the attempts to send it in between wait only briefly."""
 SERVED_FACTOR = 3
 
 
@@ -492,13 +491,13 @@ class Restarts:
         self._long_wait_at: dict[int, float] = {}
 
     def deadline(self, number: int, closed_at: float) -> float:
-        """Return until when a vnode, closed at ``closed_at``, may wait for writes to stop."""
+        """Return the time at which a handoff gives up waiting for writes to a vnode to stop."""
         if closed_at < self._long_wait_at.get(number, -math.inf) + LONG_INTERVAL_SECONDS:
             return closed_at + SHORT_SECONDS
         return closed_at + LONG_SECONDS
 
     def fail(self, number: int, closed_at: float, now: float) -> float:
-        """Note that a vnode's files stayed in use.  Return how long to serve it before a retry."""
+        """Note that ongoing writes kept a vnode from being sent.  Return the delay of its retry."""
         if now >= closed_at + LONG_SECONDS:
             self._long_wait_at[number] = now
         return SERVED_FACTOR * (now - closed_at)

@@ -117,7 +117,7 @@ class LocalVnodes:
         return session.situation(vnode, self.stored_state.copy_states[vnode])
 
     async def give_up(self, session: Session, copy_states: Mapping[int, CopyState]) -> None:
-        """Store copy states that mark the data of claimed vnodes as disposable, before a ``drop``.
+        """Prepare to drop some vnodes: check that this is allowed, and store their new copy states.
 
         Every deletion passes through here.  Raises StepFailed if a copy must be kept.
         """
@@ -133,20 +133,20 @@ class LocalVnodes:
 
 
 class VnodeHooks(Protocol):
-    """The part of a router's ``RouterHooks`` that the worker's tasks use."""
+    """The callbacks through which a worker has its ``RingRouter`` stop using a vnode."""
 
     reports: Reports
     """Publishes the worker's status report, to which the router and the backup both contribute."""
 
     def create_drain_policy(self, resources: Resources) -> DrainPolicy:
-        """Return a policy that drains a vnode by making the router's keys exit their blocks."""
+        """Return a policy that drains a vnode by having the router shut down its work on it."""
 
     def lose(self, vnode: int) -> None:
         """Interrupt the router's requests for a vnode that this worker has lost."""
 
 
 class Resources(LocalVnodes):
-    """``LocalVnodes``, plus the worker's identity and its connections to the cluster and peers."""
+    """Everything that a worker's tasks share: its copies, its identity and its connections."""
 
     def __init__(
         self,

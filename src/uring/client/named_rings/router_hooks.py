@@ -10,7 +10,7 @@ from uring.client.workers.port import ConnectionHandler
 
 
 class RouterHooks(VnodeHooks, Protocol):
-    """Lets a router share the worker's port, and shut its keys down before their vnode moves."""
+    """Lets a router share the worker's port, and stop its work on a vnode before that moves."""
 
     async def handler_for(self, hello: Hello) -> ConnectionHandler:
         """Return the handler for a connection on which another worker forwards requests."""

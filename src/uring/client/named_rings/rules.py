@@ -56,9 +56,9 @@ class Situation(NamedTuple):
     hold: bool
     lists_copies: bool
     is_waiting: bool = False
-    """Whether workers of a previous cluster may still be serving, under leases yet to expire."""
+    """Whether the ring waits for the leases of a lost cluster, whose workers may still serve."""
     may_be_committed: bool = False
-    """Whether the vnode was received, and the leases of its sender and receiver are still valid."""
+    """Whether a handoff has brought the vnode here, and both workers still have their leases."""
 
     @property
     def is_owner(self) -> bool:
@@ -90,10 +90,7 @@ class Situation(NamedTuple):
 
 
 def may_delete(situation: Situation) -> bool:
-    """Return whether the worker may drop or overwrite what its storage has of the vnode.
-
-    Every deletion asks this function first; see :meth:`LocalVnodes.give_up`.
-    """
+    """Return whether the worker may drop or overwrite what its storage has of the vnode."""
     copy_state = situation.copy_state
     if situation.vnode.phase == "suspended" or situation.is_usable:
         return False
@@ -173,7 +170,8 @@ def awaits_commit(situation: Situation) -> bool:
 
 
 def may_hand_over(vnode: Vnode) -> bool:
-    """Return whether the last handoff is confirmed, and any copy on the target is spare."""
+    """Return whether a vnode's listed copies allow a handoff to its target to start."""
+    # The last handoff must be confirmed, and any copy on the target must be spare.
     return not any(
         each.status == "pending" or (each.slot == vnode.target and each.status != "spare")
         for each in vnode.copies
@@ -181,11 +179,9 @@ def may_hand_over(vnode: Vnode) -> bool:
 
 
 def must_drop_to_begin(situation: Situation) -> bool:
-    """Return whether a new owner's storage may have stale data.
-
-    A ring's first owner keeps what its storage has, so that an existing service can start a ring.
-    """
+    """Return whether the owner of a new vnode must first drop whatever its storage has of it."""
     if situation.copy_state.kind == "none":
+        # A ring's first owner keeps its data, so that an existing service can start a ring.
         return not is_first(situation.vnode.generation)
     return not situation.is_usable
 
@@ -198,7 +194,7 @@ def begun_state(situation: Situation) -> CopyState:
 
 
 def held_state(situation: Situation) -> CopyState:
-    """Return the "held" state to store before serving, with the ID of the data's transfer."""
+    """Return the copy state, "held", that an owner stores before it serves a vnode."""
     copy_state = situation.copy_state
     generation = situation.vnode.generation
     if situation.is_usable and copy_state.kind != "sent" and copy_state.transfer:
@@ -210,12 +206,10 @@ def held_state(situation: Situation) -> CopyState:
 
 
 def _as_loader(situation: Situation) -> Action:
-    """Decide for the owner of a vnode that has an order.
-
-    A cluster that has gone back in time can revive a finished order, and carrying that out would
-    undo later writes.  So the worker disputes an order that does not fit its copy state.
-    """
+    """Return what the owner of a vnode does about its order: load, wait, or dispute it."""
     vnode = situation.vnode
+    # A cluster that has gone back in time can revive a finished order, and carrying that out would
+    # undo later writes.  So the worker disputes an order that does not fit its copy state.
     if vnode.is_only_in_backup:
         is_ahead = situation.is_related and situation.copy_state.generation > vnode.generation
         is_wrong = _is_contradicted(situation) or (is_ahead and situation.status is None)
@@ -254,11 +248,9 @@ def has_remains(situation: Situation) -> bool:
 
 
 def loaded_state(situation: Situation) -> CopyState:
-    """Return the copy state to store between an order's swap and its commit.
-
-    An owner may serve a copy from the previous generation, and the commit starts a new one.  So
-    this state has the generation before the commit, and becomes servable only if that succeeds.
-    """
+    """Return the copy state to store between an order's swap and its commit."""
+    # An owner may serve a copy from the previous generation, and the commit starts a new one.  So
+    # this state has the generation before the commit, and becomes servable only if that succeeds.
     generation = situation.vnode.generation
     if situation.vnode.is_only_in_backup:
         return CopyState("received", generation, is_kept_by_sender=True)

@@ -19,7 +19,7 @@ from uring.core.recipes.rings.advice import load_command, ring_command
 from uring.errors import Unavailable, UringError
 
 CONFIRMED_SECONDS = 0.5
-"""A request rereads the ring before it fails as unavailable, unless one did so this recently."""
+"""How long a read of the ring is fresh enough to refuse a block without reading it again."""
 
 _latest: ContextVar[Block | None] = ContextVar("uring_serving", default=None)
 """The block that the current code has entered last.  It is never reset, because frameworks enter
@@ -115,11 +115,9 @@ class Admission:
         )
 
     def _may_be_outdated(self, vnode: int, refusal: UringError) -> bool:
-        """Return whether to read the ring again before raising ``refusal``.
-
-        Naming a previous owner in NotOwner is normally harmless, because it redirects the request.
-        But if that worker has just sent the vnode here, the request would come straight back.
-        """
+        """Return whether to read the ring again before refusing a block with ``refusal``."""
+        # Naming a previous owner is normally harmless, because it redirects the request.  But if
+        # that worker has just sent the vnode here, the request would come straight back.
         if isinstance(refusal, NotOwner):
             return self._resources.stored_state.copy_states[vnode].kind == "received"
         return not self.is_closed and self.runtime.seconds() >= self._confirmed_until
@@ -164,7 +162,7 @@ class Block:
         return True
 
     def _waiting(self) -> Callable[[], Awaitable[None]]:
-        """Start the timeout, and return a function that waits for the gate."""
+        """Return a function that waits for the vnode's gate to open.  The timeout starts now."""
         admission = self._admission
         timeout = admission.default_timeout() if self._timeout is None else self._timeout
         is_urgent = partial(_delay_handoff, _enclosing_blocks())
@@ -211,7 +209,7 @@ class AsyncBlock(Block):
 
 
 class BlockingBlock(Block):
-    """Runs in the caller's thread, and uses the client's event loop only to wait."""
+    """The blocking client's ``serving`` block, which needs the event loop only if it must wait."""
 
     __slots__ = ()
 

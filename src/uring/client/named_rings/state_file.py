@@ -20,9 +20,9 @@ _locked: WeakSet[StateFile] = WeakSet()
 
 
 class StateFile:
-    """Creates ``directory`` if necessary, and locks it until :meth:`close`.
+    """The state file in a worker's directory, which it creates if necessary, and keeps locked.
 
-    Raises BlockingIOError if it is locked already.
+    Raises BlockingIOError if the directory is locked already.
     """
 
     def __init__(self, directory: str) -> None:

@@ -31,7 +31,7 @@ from uring.utils.runtime.thread_pool import ReusedThreads
 class Load(NamedTuple):
     vnode: int
     token: int
-    """The vnode's token, which keeps a download for an earlier, equal order from being reused."""
+    """The vnode's fencing token, which tells this load from an earlier one with an equal order."""
     order: Order
 
 
@@ -42,12 +42,13 @@ class BackupSource(Protocol):
     """
 
     def is_of_earlier_ring(self, lineages: frozenset[int]) -> bool:
-        """Return whether the backup belongs to another ring of the same name."""
+        """Return whether the backup is from a ring of this name whose ID is not in ``lineages``."""
 
     def download(self, load: Load, upcoming: Sequence[Load], lineages: frozenset[int]) -> None:
         """Download and verify a vnode's files, without installing them.  A restart discards them.
 
-        ``upcoming`` has the loads that will probably follow.
+        ``upcoming`` has the loads that will probably follow.  ``lineages`` has the IDs of the rings
+        that this ring's data comes from.
         """
 
     def discard_download(self, vnode: int) -> None: ...
@@ -64,7 +65,7 @@ class BackupSource(Protocol):
         """
 
     def has_files(self) -> bool:
-        """Return whether any vnode has a file."""
+        """Return whether the worker's own storage has a file in any vnode."""
 
     def list_replaced(self) -> list[tuple[int, str]]:
         """Return the vnode and the name of each folder with files that a swap has set aside."""
@@ -72,7 +73,7 @@ class BackupSource(Protocol):
     def delete_replaced(self, name: str) -> None: ...
 
     def interrupt(self) -> None:
-        """Make a call that is waiting for the backup fail, and stop the process that reads it."""
+        """Abort a call that hangs on the backup, by stopping the child process that reads it."""
 
     def close(self) -> None:
         """Free all resources, until the next call needs them.  No other call may be running."""
@@ -88,7 +89,7 @@ _links: WeakValueDictionary[int, StorageLink] = WeakValueDictionary()
 
 
 class HeldRoot(Protocol):
-    """A storage's root folder, kept open to notice if its path comes to lead to another one."""
+    """A storage's root folder, kept open to detect that it has been moved, replaced or deleted."""
 
     def is_replaced(self) -> bool: ...
 
@@ -107,14 +108,14 @@ class StorageLink:
         """Whether the worker was given the ``FolderStorage`` itself, and not a wrapper around
         it."""
         self.last_steps: dict[int, dict[object, Callable[[], None]]] = {}
-        """By vnode, blocking functions that must succeed after its last piece has been loaded."""
+        """For each arriving vnode, the storage's checks to run once its last piece is loaded."""
         self.check: Callable[[], None] = lambda: None
         """A blocking function that raises OSError while the storage is unusable."""
         self.check_size: Callable[[int], None] = lambda size: None
         """A blocking function that raises Conflict if the data is from a ring of another size."""
         self.record_join: Callable[[int, str], bool] = lambda size, instance: False
-        """A blocking function that stores the ring's size and the directory's ID in the root, and
-        returns whether it could."""
+        """A blocking function that writes the ring's size and the ID of the worker's directory into
+        the storage's root folder, and returns whether it could."""
         self.before_creating: Callable[[int], None] = lambda vnode: None
         """Called in any thread before the storage creates a vnode's folder."""
         self.root: str | None = None
@@ -153,7 +154,7 @@ def links_loading(vnode: int) -> list[StorageLink]:
 
 type Emit = Callable[[bytes], Awaitable[None]]
 HANGING_SECONDS = 6.0
-"""How long a storage call may go on after its caller has given up, before it is reported."""
+"""How long a storage call may go on after its caller has given up, until it counts as a problem."""
 
 
 class VnodeStorage(Protocol):
@@ -207,7 +208,7 @@ class Binding(NamedTuple):
     """Whether the directory says that the storage has vnodes which must not be lost."""
     link: StorageLink
     instance: str = ""
-    """The directory's ID if the storage's root is known to have recorded it, or else ""."""
+    """The random ID of the worker's directory, or "" until the storage's root has recorded it."""
 
 
 class Storage:
@@ -231,7 +232,8 @@ class Storage:
         self._logged_at = -math.inf
 
     def dump(self, vnode: int, emit: Emit, on_end: Callable[[], None]) -> Task[None]:
-        """Pass each piece to ``emit``, which ends the dump by raising StepFailed."""
+        """Start a task that passes each piece of a vnode's data from the storage to ``emit``."""
+        # ``emit`` can abort the dump by raising StepFailed.
         method = self._dump_blocking if self._runtime.has_blocking_work else self._dump
         return self._start("dump", vnode, partial(method, vnode, emit), on_end)
 
@@ -239,7 +241,7 @@ class Storage:
         return self._start("load", vnode, partial(self._storage.load, vnode, piece), on_end)
 
     def finish_loading(self, vnode: int, on_end: Callable[[], None]) -> Task[None]:
-        """Run the storage's ``last_steps`` for a vnode, once its last piece has been loaded."""
+        """Start a task in which the storage verifies a vnode whose last piece has been loaded."""
         steps = self.link.last_steps.pop(vnode)
 
         def finish() -> None:
@@ -265,7 +267,7 @@ class Storage:
         return partial(storage.has_data, vnode)
 
     async def bind(self, binding: Binding) -> None:
-        """Introduce the worker to a ``FolderStorage``, which raises if it belongs to another."""
+        """Tell a ``FolderStorage`` which worker uses it.  It raises if it is another worker's."""
         if (bind := binder_of(self._storage)) is not None:
             await self.in_thread(partial(bind, binding))
 
@@ -292,7 +294,7 @@ class Storage:
     def occupy[T](
         self, name: str, vnode: int, work: Callable[[], Awaitable[T]], on_end: Callable[[], None]
     ) -> Task[T]:
-        """Run ``work`` as a task, and list the vnode in :attr:`busy` as ``name`` until it ends."""
+        """Run ``work`` as a task, during which the vnode is busy with a storage call ``name``."""
 
         def ended() -> None:
             del self.busy[vnode]
@@ -335,9 +337,10 @@ class Storage:
                 await pieces.aclose()
 
     def _dump_blocking(self, vnode: int, emit: Emit) -> None:
-        """Run the whole generator in one thread, as a database cursor requires."""
+        """Pass each piece of a vnode to ``emit``, from a storage whose ``dump`` blocks."""
         from uring.utils.runtime.threaded import run
 
+        # The whole generator runs in this one thread, as a database cursor requires.
         pieces: Iterable[object] = self._storage.dump(vnode)
         try:
             for piece in pieces:
@@ -351,7 +354,7 @@ def binder_of(storage: object) -> Callable[[Binding], None] | None:
 
 
 def quiet_check_of(error: BaseException | None) -> Callable[[], bool] | None:
-    """Return ``is_quiet`` of the :class:`FilesInUse` in an error's chain of causes, if any."""
+    """If writes to a vnode's files caused ``error``, return a test of whether they have stopped."""
     seen = set()
     while error is not None and id(error) not in seen:
         if isinstance(error, FilesInUse):
@@ -385,14 +388,14 @@ def _checked(piece: object) -> bytes:
 
 
 class HangingCalls:
-    """Reports storage calls that never return.  They block all retries, so no error shows them."""
+    """Reports storage calls that never return, and would otherwise block their vnodes silently."""
 
     def __init__(self, problems: ProblemGroup) -> None:
         self._problems = problems
         self._report_at: dict[int, float] = {}
 
     def review(self, calls: Mapping[int, str], now: float) -> float:
-        """Note the method that still runs for each vnode.  Return when the next report is due."""
+        """Report the running storage ``calls`` that take too long.  Return when to recheck."""
         for number in self._report_at.keys() - calls.keys():
             del self._report_at[number]
             self._problems.resolve(number)

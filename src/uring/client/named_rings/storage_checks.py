@@ -32,12 +32,10 @@ def check_storage(runtime: Runtime, storage: object) -> None:
 
 
 def _hides_backup(storage: object) -> bool:
-    """Return whether ``storage`` wraps a ``FolderStorage`` whose backup the worker would not start.
-
-    This looks only at the wrapper's attributes.  ``Root`` in ``ring_files`` detects other wrappers.
-    """
+    """Return whether ``storage`` is a wrapper that hides the backup of a ``FolderStorage``."""
     if backup_hook_of(storage) is not None:
         return False
+    # This sees only the wrapper's attributes.  ``Root`` in ``ring_files`` detects other wrappers.
     parts = [getattr(storage, "dump", None), *getattr(storage, "__dict__", {}).values()]
     owners = (part.__self__ if inspect.ismethod(part) else part for part in parts)
     # The program's objects can be lazy proxies, which an ordinary lookup would start.

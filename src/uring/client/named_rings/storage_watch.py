@@ -29,7 +29,7 @@ class StorageWatch:
         self._link = resources.storage.link
         self._folders = [each for each in (self._link.root, resources.options.directory) if each]
         self._unchecked: list[int] = []
-        """The vnodes whose folders' permissions are still to be checked, a few each time."""
+        """The served vnodes whose folders have yet to be checked for denied access."""
 
     @property
     def is_needed(self) -> bool:

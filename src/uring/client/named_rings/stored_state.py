@@ -22,21 +22,21 @@ if TYPE_CHECKING:
     from uring.client.named_rings.state_file import StateFile
 
 LOCK_SECONDS = 30.0
-"""How long to wait for a previous process that is still exiting, as during gunicorn's reload."""
+"""How long a worker waits for its previous process to exit, and unlock the directory."""
 _POLL_SECONDS = 0.1
 _COPY_STATE_BYTES = 93
-"""The most that a vnode's copy state adds to the file."""
+"""The maximum size of one vnode's copy state in the directory's state file."""
 _GROWTH_BYTES = 16 << 10
-"""The space reserved in the file for more workers and join IDs, in case the disk fills up."""
+"""Spare room in the directory's state file, so that it can still grow once the disk is full."""
 _INSTANCE_BYTES = 12
 _FORMAT_WITH_FOUND = 3
 
 
 class JoinIds(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The random IDs of a directory's joins, by which a ring recognizes an outdated copy of it."""
+    """The random IDs of a worker's joins, which expose an outdated snapshot of its directory."""
 
     count: int = 0
-    """The ring's count of this directory's joins, as of the last reply to a join, or 0."""
+    """How many times this directory has joined, according to the cluster's last reply, or 0."""
     answered: str = ""
     attempts: tuple[tuple[str, int], ...] = ()
     """The ID and lease of each join sent since the last reply.  Any may have taken effect."""
@@ -49,10 +49,11 @@ class JoinIds(msgspec.Struct, frozen=True, omit_defaults=True):
         return replace(self, attempts=(*self.attempts, (attempt, lease)))
 
     def without(self, ended: Collection[int], recorded: str) -> JoinIds:
-        """Drop the unanswered joins whose leases have ``ended``, except the ID ``recorded``.
+        """Return these IDs without the unanswered joins whose leases are in ``ended``.
 
-        The oldest also stays, because an operator uses its ID to accept a refused directory.
+        The join with the ID ``recorded`` stays, because the cluster has recorded it.
         """
+        # The oldest stays too, because an operator uses its ID to accept a refused directory.
         later = (it for it in self.attempts[1:] if it[1] not in ended or it[0] == recorded)
         return replace(self, attempts=(*self.attempts[:1], *later))
 
@@ -83,7 +84,7 @@ class StoredState:
         """The copy state of each vnode.  The list is empty until the worker has joined once."""
         self.joins = JoinIds()
         self.is_paired = False
-        """Whether the storage's root has recorded :attr:`instance`, this directory's random ID."""
+        """Whether the storage's root folder has recorded that it belongs to this directory."""
         self.endpoints: tuple[str, ...] = ()
         """The cluster's endpoints at the last join, or empty if they are unknown."""
         self._runtime = runtime
@@ -178,10 +179,11 @@ class StoredState:
         self.endpoints = content.endpoints
 
     def remember(self, state: RingState) -> None:
-        """Update the directory's summary of the ring.  A new revision alone causes no write."""
+        """Note the ring's identity, revision and workers, in case the cluster loses them."""
         previous = self.memory
         self.memory = Memory.of(state)
         self.copy_states = self.copy_states or [CopyState()] * self.memory.size
+        # A new revision alone is not worth a write.
         is_same = previous is not None and previous.leads_to(state)
         if not (is_same and previous and previous.members == self.memory.members):
             self._changes += 1
@@ -238,7 +240,7 @@ class StoredState:
             self._written.notify()
 
     def _encode(self) -> tuple[bytes, int]:
-        """Return the file's content, and the size that later changes could make it reach."""
+        """Return the content of the state file, and how many bytes to reserve for it to grow to."""
         # The lowest format that can express the content, so that no reader drops a part of it.
         file_format = FORMAT if self.joins.count else 1
         copy_states = compress(self.copy_states)

@@ -20,7 +20,7 @@ from uring.utils.runtime.base import Condition, Runtime
 
 
 class Changes(Condition):
-    """Notified when the ring's state, a gate, a claim or the session has changed."""
+    """A condition variable that wakes a worker's tasks when the ring or their own state changes."""
 
     __slots__ = ("_touched", "count")
 
@@ -34,7 +34,7 @@ class Changes(Condition):
         super().notify()
 
     def wake(self) -> None:
-        """Wake the waiting tasks, but unlike :meth:`notify`, do not cause another review."""
+        """Wake the tasks that wait for a change, without causing a review by the main loop."""
         super().notify()
 
     def touch(self, vnodes: Iterable[int]) -> None:
@@ -57,7 +57,7 @@ class Changes(Condition):
 BACKOFF_SECONDS = 0.1
 BACKOFF_SECONDS_MAX = 5.0
 FAILURES_REPORTED = 2
-"""After this many failures in a row, a problem is reported.  One is normal when a process dies."""
+"""How often a task must fail in a row to be reported.  Once is normal when another worker dies."""
 _PATIENCE_FACTOR_MAX = 64
 
 
@@ -86,7 +86,7 @@ class Retries:
         return failures is None or failures.retry_at <= self._runtime.seconds()
 
     def patience(self, work: Hashable, seconds: float) -> float:
-        """Double ``seconds`` for each failure, so that slow work succeeds in the end."""
+        """Return the timeout for ``work``: ``seconds``, doubled for each consecutive failure."""
         failures = self._failures.get(work, _Failures())
         return backoff_delay(failures.count, seconds, _PATIENCE_FACTOR_MAX * seconds)
 
@@ -96,12 +96,15 @@ class Retries:
         return min(times, default=math.inf)
 
     def fail(self, work: Hashable, text: str, is_certain: bool = False, pause: float = 0.0) -> None:
-        """Note a failure, and add ``pause`` to the backoff.  With ``is_certain``, report it now."""
+        """Count a failure of ``work``, and delay its retry by the backoff plus ``pause`` seconds.
+
+        ``text`` is reported as a problem after repeated failures, or with ``is_certain`` right now.
+        """
         if not self._note_failure(work, text, is_certain, pause):
             self._log_retry(text)
 
     def fail_together(self, texts: Mapping[Hashable, str]) -> None:
-        """Note failures that have one cause, and log it only once."""
+        """Count a failure for each piece of work in ``texts``, but log only one line for all."""
         unreported = [text for work, text in texts.items() if not self._note_failure(work, text)]
         if unreported:
             others = len(unreported) - 1
@@ -136,7 +139,7 @@ class Retries:
 
 
 class VnodeTasks:
-    """Runs background tasks, and tracks their claims: ``vnode in tasks`` if one has claimed it."""
+    """Runs a worker's background tasks.  ``vnode in tasks`` is true while one has claimed it."""
 
     def __init__(self, runtime: Runtime, changes: Changes) -> None:
         self._runtime = runtime
@@ -170,8 +173,6 @@ class VnodeTasks:
         self._changes.touch(vnodes)
 
     def start(self, vnodes: Collection[int], work: Callable[[], Awaitable[None]]) -> None:
-        """Claim ``vnodes``, and run ``work`` in the background."""
-
         async def run() -> None:
             try:
                 # Twisted would start the work inside its caller, and could finish it there.
@@ -198,7 +199,7 @@ class VnodeTasks:
 
 
 class WorkerTasks:
-    """Runs the tasks that claim no vnode.  Each runs once at a time, and backs off after errors."""
+    """Runs a worker's tasks that claim no vnode, such as announcing its progress, with backoff."""
 
     def __init__(self, vnode_tasks: VnodeTasks, retries: Retries) -> None:
         self._vnode_tasks = vnode_tasks
@@ -208,7 +209,7 @@ class WorkerTasks:
     def start_if_due(
         self, title: str, is_needed: bool, work: Callable[[], Awaitable[None]]
     ) -> None:
-        """Start ``work`` if it is needed and due.  ``title`` names the task in error messages."""
+        """Start the task ``title`` if ``is_needed``, unless it is running or waiting to retry."""
 
         async def run() -> None:
             try:

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 BLOCKS_SECONDS = 1.0
-"""How long an exiting worker lets its open blocks finish, and then its storage's calls."""
+"""How long an exiting worker waits for its open blocks, and again for running storage calls."""
 LAST_ROUND_SECONDS = 3.0
 """How long an exiting worker may spend on a last backup.  Whatever that takes is deducted from the
 time for revoking the lease."""
@@ -55,7 +55,7 @@ are less frequent, so each has more changes to upload."""
 
 
 def vnode_of(key: str | None, vnode: int | None, size: int) -> int:
-    """Return the vnode that the arguments of ``serving`` or ``owner`` name."""
+    """Return the number of the vnode that a caller has given by either a key or a number."""
     if vnode is None:
         if type(key) is str:
             return partition_number(key, size)
@@ -169,7 +169,7 @@ class RingWorker:
             raise RuntimeError("this worker has not joined; use it in a `with` block")
 
     async def _wait_for_join(self, timeout: float | None) -> float:
-        """Wait until this worker has joined, and return the rest of ``timeout``."""
+        """Wait until this worker has joined, and return the seconds left of ``timeout``."""
         clock = self._context.runtime.seconds
         seconds = self._context.timeout if timeout is None else timeout
         deadline = clock() + seconds
@@ -324,7 +324,7 @@ class RingWorker:
             storage.link.open_root = await storage.in_thread(storage.link.hold_root)
 
     def _holds_files(self) -> bool:
-        """Return whether the worker has a ``FolderStorage`` whose data is not disposable."""
+        """Return whether the worker has a ``FolderStorage``, and its ring has ``hold``."""
         resources = self._resources
         return resources.stored_state.holds and resources.storage.link.root is not None
 
@@ -396,7 +396,6 @@ class RingWorker:
             await self._shut_down()
 
     async def _dispose(self) -> None:
-        """Shut down, because the client is being closed."""
         await self._shut_down()
 
     async def _shut_down(self) -> None:

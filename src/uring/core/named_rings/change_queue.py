@@ -16,12 +16,12 @@ type Work = Callable[[Draft], None]
 type Commit = Callable[[Work], Awaitable[None]]
 type _Riders = list[tuple[Work, Deferred[bool]]]
 RIDERS_MAX = 50
-"""How many waiting changes can share the commit of another change.  Each adds a comparison and a
-write to the transaction, and etcd allows only 127 of those."""
+"""How many queued changes to a ring can share the commit of another change.  Each adds a comparison
+and a write to the transaction, and etcd allows only 127 of those."""
 
 
 class ChangeQueue(RequestLock):
-    """The lock that serializes a ring's changes.  A *rider* is a change that shares a commit."""
+    """A lock that runs the changes to one ring in turn, and can batch them into one commit."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -35,7 +35,10 @@ def check_definition(draft: Draft, size: int, hold: bool, advice: str) -> None:
 
 
 def adopt(draft: Draft, origin: str, new_id: int) -> None:
-    """Take over a ring that another cluster has written, as after a restore or a copy."""
+    """Distrust a ring's record that was restored or copied from another cluster.
+
+    With ``hold``, all vnodes are suspended.  Without it, the ring restarts empty, as ``new_id``.
+    """
     if not draft.hold:
         draft.id = new_id
         draft.vnodes = [Vnode(base_generation(new_id))] * len(draft.vnodes)

@@ -13,7 +13,7 @@ from uring.errors import Conflict
 
 
 def confirm(draft: Draft, slot: int, held: Iterable[tuple[int, int, str]]) -> None:
-    """Make earlier copies spare, now that the owner has confirmed that its own is durable.
+    """Make other workers' copies spare, now that the owner ``slot`` has stored its own durably.
 
     ``held`` has each vnode's number and token, and the ID of the transfer that brought its data.
     """
@@ -39,13 +39,11 @@ def forget(draft: Draft, slot: int, gone: Iterable[tuple[int, str]]) -> None:
 
 
 def keep_found(draft: Draft, slot: int, found: Iterable[tuple[int, str]]) -> None:
-    """List a worker's found copies as kept.  They are given as (vnode, copy's ID).
-
-    A late duplicate of the request can list a copy that is gone, until its worker unlists it again.
-    """
+    """List as kept the found copies of the worker ``slot``, given as (vnode, copy's ID)."""
     for number, copy_id in found:
         vnode = draft.vnodes[number]
         is_served = (vnode.owner, vnode.chosen) == (slot, copy_id)
+        # A late duplicate can list a copy that is gone, until its worker unlists it again.
         if vnode.copy_of(slot) is None and not is_served:
             draft.list_copy(number, Copy(slot, "kept", copy_id))
 

@@ -54,7 +54,7 @@ class Draft:
         """The encoded copy states of each worker that has reported since the last suspension or
         survey."""
         self.wait_seconds = 0.0
-        """If not 0, how long workers of a previous cluster may still serve under their leases."""
+        """How long workers may still serve under leases that the cluster has forgotten, or 0."""
         self.relies_on: list[str] = []
         """The workers whose leases must still be valid when the change is committed."""
 
@@ -85,7 +85,7 @@ class Draft:
     # -- workers -----------------------------------------------------------------------------------
 
     def is_running(self, name: str, lease: int) -> bool:
-        """Return whether the worker has this lease.  If so, the commit requires that, too."""
+        """Return whether the worker has this lease.  If so, make the commit depend on that."""
         if self.state.has_lease(name, lease):
             self.relies_on.append(name)
             return True
@@ -161,7 +161,7 @@ class Draft:
         )
 
     def release(self, numbers: Iterable[int]) -> None:
-        """Give up the data of these vnodes.  :meth:`place` finds new owners for them."""
+        """Make these vnodes new and ownerless, which gives up their data."""
         for number in numbers:
             self.vnodes[number] = replace(
                 self.vnodes[number], phase="new", owner=NOBODY, order=None
@@ -233,9 +233,9 @@ class Draft:
                 self.order(number, slot, vnode.order)
 
     def _move_loads_first(self, targets: array[int]) -> None:
-        """If a worker must give up vnodes, choose those that it has yet to load from the backup.
+        """Edit ``targets`` so that a worker gives away unloaded vnodes before those that it serves.
 
-        Its disk may be too full for them, and unlike served vnodes, they have no data to move.
+        An unloaded vnode is only in the backup, so it has no data to move, and may not fit on disk.
         """
         loads: dict[int, list[int]] = {}
         for number, vnode in enumerate(self.vnodes):
@@ -303,7 +303,7 @@ class Draft:
         self.wait_seconds = max(self.wait_seconds, self.longest_ttl())
 
     def note_lost_history(self, origin: str, cause: str) -> None:
-        """Stop trusting the record, because the cluster has lost changes that workers saw."""
+        """Note that the cluster has lost changes.  With ``hold``, this suspends all vnodes."""
         self.wait_for_unknown_leases()
         # A cluster that went back in time keeps its origin, and can go back again.
         if origin != self.state.origin:

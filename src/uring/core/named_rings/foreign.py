@@ -56,7 +56,7 @@ def _find(draft: Draft, name: str, directory_id: str) -> ForeignDirectory | None
 
 
 def _would_disturb(draft: Draft, memory: Memory) -> bool:
-    """Return whether the directory has an unknown origin, and joining would suspend real data."""
+    """Return whether a directory of unknown origin would, by joining, suspend vnodes with data."""
     origins = (draft.state.origin, *draft.predecessors)
     if not draft.hold or memory.origin in origins:
         return False

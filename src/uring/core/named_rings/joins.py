@@ -23,34 +23,32 @@ class Refused(Conflict):
 
 @frozen
 class JoinRequest:
-    """A process that wants to join."""
-
     name: str
     instance: str
     weight: int
     ttl: float
     process: Process
     memory: Memory | None
-    """What its directory remembers of the ring, or None if the directory is new."""
+    """What the worker's directory remembers of the ring, or None if the directory is new."""
     held: Sequence[int]
-    """The vnodes whose copies its directory records as held."""
+    """The vnodes whose copy state is "held" in the joining worker's directory."""
     attempt: JoinAttempt | None = None
-    """The IDs of the directory's recent joins, which reveal an outdated copy of it.  None if the
-    ring has no ``hold``, or if a directory of format 1 has found no ring in the cluster."""
+    """The IDs of the directory's recent joins, by which the ring detects an outdated snapshot of
+    it.  None if the worker sends none, as in a ring without ``hold``."""
     copy_states: Sequence[CopyState] = ()
-    """Every vnode's copy state.  Empty if ``attempt`` is None, and often if the directory is
-    new."""
+    """The joining worker's copy state of each vnode, or empty if it has sent none."""
 
 
 def join(draft: Draft, request: JoinRequest) -> str:
-    """Admit a worker, or record the second join that a running one sends after an upgrade.
+    """Admit a worker to the ring.  Return "" on success, and raise for most refusals.
 
-    Return "" on success.  Most refusals are raised.  For a directory from another cluster, the
-    reason is returned instead, because the draft lists that refusal, and must still be committed.
+    If its directory is from another cluster, return the reason for refusing it instead, because the
+    draft records that refusal for operators, and must still be committed.
     """
     name = request.name
     memory = request.memory
     is_running = draft.state.has_lease(name, request.process.lease)
+    # After an upgrade, a running worker joins a second time, to have its join recorded.
     if is_running and not _is_unrecorded(draft, request):
         return ""
     _check_directory(draft, request)
@@ -86,7 +84,7 @@ def join(draft: Draft, request: JoinRequest) -> str:
 
 
 def accept(draft: Draft, name: str, directory_id: str) -> None:
-    """Let an outdated or new directory join as ``name``, unless another directory joins first."""
+    """Let the worker ``name`` join once with a directory that was refused as outdated or new."""
     member = draft.member(
         name,
         "; if it has left since the refusal, there is nothing to accept, so start it again",
@@ -133,10 +131,7 @@ def _check_copy_states(draft: Draft, request: JoinRequest) -> None:
 
 
 def _choose_format(draft: Draft, request: JoinRequest) -> None:
-    """Upgrade the ring if it is unused, or if the joining directory shows an earlier upgrade.
-
-    Raise Refused if the ring is upgraded already, and the request has no join IDs.
-    """
+    """Upgrade a ring of format 1 during a join, if it is unused or has lost an earlier upgrade."""
     attempt = request.attempt
     if draft.lists_copies and attempt is None:
         raise Refused(f"the ring {draft.state.name!r} needs the IDs of a worker's joins")
@@ -206,7 +201,7 @@ def _record_join(draft: Draft, request: JoinRequest) -> None:
 
 
 def _has_missed_upgrade(draft: Draft, request: JoinRequest) -> bool:
-    """Return whether neither the directory nor the ring has recorded a join since an upgrade."""
+    """Return whether this worker has never joined the ring in format 2, which records joins."""
     attempt = request.attempt
     is_recorded = draft.members[request.name].last_join is not None
     return attempt is not None and not attempt.count and not is_recorded
@@ -339,7 +334,7 @@ def _await_new_confirmations(draft: Draft, member: Member) -> None:
 
 
 def _resume(member: Member, previous: Member) -> Member:
-    """Carry over what the ring has recorded for a returning worker."""
+    """Return a rejoining worker's ``previous`` entry, with the weight and TTL that now apply."""
     weight = member.weight
     override = previous.override
     if override is not None and weight:  # a worker that is leaving joins with the weight 0

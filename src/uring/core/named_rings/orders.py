@@ -96,8 +96,9 @@ def load_everything(
 ) -> None:
     """Order all vnodes of a new ring to be loaded from the backup of a lost ring.
 
-    :param manifests: The number of each vnode's newest manifest.  A replace names it, because an
-        owner that has started empty could back up that empty state before it sees its order.
+    :param manifests: The number of each vnode's newest manifest.
+    :param lineages: The IDs of the lost rings, whose directories may then no longer join.
+    :param force: Whether to load even vnodes whose owners already have files.
     """
     if draft.suspended():
         command = ring_command("recover", draft.state.name)
@@ -112,6 +113,8 @@ def load_everything(
                     f"the ring already has files on the worker {owner!r}, which the backup's would "
                     "replace; add --force to set them aside"
                 )
+            # Name the manifest, because an owner that has started empty could back up that empty
+            # state before it sees its order.
             pinned = replace(order, kind="replace", manifest=manifests.get(number, 0))
             draft.order(number, vnode.owner, pinned)
     draft.superseded = tuple(sorted({*draft.superseded, *lineages} - draft.state.lineages))
@@ -119,7 +122,7 @@ def load_everything(
 
 
 def roll_back(draft: Draft, number: int, order: Order, token: int) -> None:
-    """Order a rollback of a vnode.  Its ``token`` makes a late duplicate of the request fail."""
+    """Order a vnode to be rolled back.  Raise Conflict unless ``token`` is still its token."""
     _require_format(draft)
     draft.check_numbers([number])
     vnode = draft.vnodes[number]
@@ -226,7 +229,12 @@ def _require_loader(draft: Draft, number: int) -> str:
 
 
 def _renewed(previous: Order | None, order: Order, manifest: int | None) -> Order:
-    """Return ``order``, merged with an unfinished ``previous`` order for the same backup."""
+    """Return the order to store for a vnode when an operator runs a load command again.
+
+    That is ``order``, but an unfinished ``previous`` order for the same backup supplies the
+    manifest to load, and any options that ``order`` leaves unset.  If ``manifest``, the backup's
+    newest, is older than the one supplied, it is loaded instead.
+    """
     if previous is None or previous.backup != order.backup or previous.kind == "rollback":
         return order
     return replace(
@@ -239,10 +247,8 @@ def _renewed(previous: Order | None, order: Order, manifest: int | None) -> Orde
 
 
 def _forget_failures(draft: Draft) -> None:
-    """Clear the load failures that workers have announced, for the orders that were given again.
-
-    A failure names only the generation, which stays the same, so it would seem to apply still.
-    """
+    """Clear the load failures that workers have announced, for the orders that were given again."""
+    # A failure names only the generation, which stays the same, so it would seem to apply still.
     before = draft.state.vnodes
     for name, process in draft.processes.items():
         missing = tuple(
@@ -256,7 +262,7 @@ def _forget_failures(draft: Draft) -> None:
 
 
 def _resume_held(draft: Draft, lost: Collection[str]) -> list[int]:
-    """Recover the suspended vnodes that workers not in ``lost`` hold, and return the rest."""
+    """Recover the suspended vnodes that a surviving worker holds, and return the other ones."""
     if not draft.suspended():
         return []
     for name in lost:

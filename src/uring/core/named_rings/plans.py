@@ -16,7 +16,7 @@ from uring.errors import BadRequest, Conflict, NotFound
 
 
 def preview(state: RingState, change: RingChange, form: str) -> dict[str, Any]:
-    """Return the moves that ``change`` would cause.  Only a preview may add new workers."""
+    """Return the vnode moves that an operator's ``change`` would cause, without applying it."""
     planned = _plan(state, change)
     found = views.plan(planned, form)
     found["plan"].update(ring=state.name, digest=_digest(state, planned))
@@ -24,7 +24,10 @@ def preview(state: RingState, change: RingChange, form: str) -> dict[str, Any]:
 
 
 def commit(draft: Draft, change: RingChange, digest: str | None = None) -> None:
-    """Apply ``change``.  With ``digest``, raise Conflict unless it does what its preview showed."""
+    """Apply an operator's change to the workers' weights, or their removal.
+
+    ``digest`` identifies an earlier preview.  Raise Conflict if the result would differ from that.
+    """
     # The draft of a restored ring is already suspended, but the state that was read is not.
     state = replace(draft.state, record=draft.record())
     if change.add:
@@ -52,10 +55,8 @@ def _plan(state: RingState, change: RingChange) -> Plan:
 
 
 def _digest(state: RingState, planned: Plan) -> str:
-    """Hash the vnodes' targets before and after a plan, to detect later that it is outdated.
-
-    The ring's revision cannot do that, because each handoff raises it.
-    """
+    """Hash the vnodes' targets before and after a plan, to detect later that it is outdated."""
+    # The ring's revision cannot do that, because each handoff raises it.
     facts = (state.origin, planned.ring.definition.nodes, planned.digest)
     found = hashlib.blake2b(repr(facts).encode(), digest_size=8)
     found.update(planned.ring.targets)

@@ -34,8 +34,8 @@ class Preference(NamedTuple):
 
     worker: str | None = None
     lineage: int | None = None
-    """The lineage of all of the preferred worker's copies, or None unless they have exactly one.
-    Where that worker has no copy, a copy of this lineage wins."""
+    """The lineage that all of the preferred worker's copies share, or None if there is none.  For a
+    vnode of which that worker has no copy, another worker's copy of this lineage wins."""
 
 
 def report(
@@ -46,9 +46,10 @@ def report(
     copy_states: Sequence[tuple[int, CopyState]],
     is_empty: bool = False,
 ) -> None:
-    """Store a worker's copy states, unless a later suspension or survey has changed ``epoch``."""
+    """Store a worker's copy states for a recovery, unless they answer an outdated request."""
     if sum(length for length, _ in copy_states) != len(draft.vnodes):
         raise BadRequest(f"a report must have a mark for each of the {len(draft.vnodes)} vnodes")
+    # Each suspension or survey raises the epoch.
     if epoch == draft.epoch and draft.is_running(name, lease):
         draft.reports[name] = msgspec.msgpack.encode(copy_states)
         draft.processes[name] = replace(draft.processes[name], is_empty=is_empty)
@@ -129,7 +130,8 @@ def set_aside_unheld(draft: Draft) -> list[int]:
 
 
 def _without_leftovers(copy_state: CopyState) -> CopyState:
-    """Ignore data found in a dropped vnode, which another program has probably left there."""
+    """Return ``copy_state`` without its note of newly found data, if the vnode was dropped."""
+    # Another program has probably left that data there.
     return (
         replace(copy_state, found="")
         if (copy_state.kind, copy_state.found) == ("dropped", PROVISIONAL)
@@ -256,7 +258,10 @@ def _decode_reports(draft: Draft) -> dict[Member, list[CopyState]]:
 
 
 def _reopen_doubts(draft: Draft, prefer: str | None) -> None:
-    """Suspend the vnodes whose owner lacks their data, or of which ``prefer`` has a kept copy."""
+    """Suspend the vnodes that a forced recovery must decide again.
+
+    Those are the ones whose owner lacks their data, or of which worker ``prefer`` has a kept copy.
+    """
     for name in draft.processes:
         missing = [it for it in draft.state.missing(name) if draft.vnodes[it].order is None]
         draft.dispute(missing, f"the worker {name!r} lacks their data")
@@ -306,7 +311,7 @@ def _is_set_aside(vnode: Vnode, member: Member, copy_state: CopyState) -> bool:
 
 
 def _was_sent_to(copy_state: CopyState, later: CopyState, lists_copies: bool) -> bool:
-    """Return whether the copy ``later`` has all the writes of the copy ``copy_state``."""
+    """Return whether the first copy was handed over, so that ``later`` has all of its writes."""
     if copy_state.kind != "sent":
         return False
     if copy_state.transfer and copy_state.transfer == later.transfer:
@@ -317,7 +322,7 @@ def _was_sent_to(copy_state: CopyState, later: CopyState, lists_copies: bool) ->
 
 
 def _is_confirmed(member: Member, copy_states: CopyStates) -> bool:
-    """Return whether ``member`` has the newest copy, judging by its partner in a handoff."""
+    """Return whether the other worker of a handoff confirms that ``member`` has the newest copy."""
     copy_state = copy_states[member]
     if not copy_state.is_copy:
         return False
@@ -336,7 +341,7 @@ def _is_confirmed(member: Member, copy_states: CopyStates) -> bool:
 
 
 def _can_force(draft: Draft, copy_states: CopyStates) -> bool:
-    """Return whether a forced recovery may decide a vnode: a copy is "held", or all reported."""
+    """Return whether a vnode's recovery can be forced: a worker holds it, or all have reported."""
     is_complete = bool(copy_states) and len(copy_states) == len(draft.members)
     return is_complete or any(copy_state.kind == "held" for copy_state in copy_states.values())
 
@@ -355,10 +360,8 @@ def _has_lost(vnode: Vnode, member: Member, copy_state: CopyState) -> bool:
 def _is_contested(
     vnode: Vnode, copy_states: CopyStates, winner: Member, preference: Preference
 ) -> bool:
-    """Return whether a copy has another lineage than ``winner``'s, so an operator must choose.
-
-    Either may be right: a worker can bring the data of a lost cluster, or of a staging cluster.
-    """
+    """Return whether an operator must choose between a vnode's copies of different lineages."""
+    # Either may be right: a worker can bring the data of a lost cluster, or of a staging cluster.
     best = copy_states[winner]
     chosen = lineage(best.generation)
     if not best.is_copy or winner.name == preference.worker or chosen == preference.lineage:
@@ -410,7 +413,7 @@ def _rank_known(copy_state: CopyState, preference: Preference) -> tuple[int, ...
 
 
 def _rank_found(vnode: Vnode, member: Member, copy_state: CopyState) -> tuple[int, ...]:
-    """Rank a found copy.  The last owner's is best, as others are probably stale."""
+    """Return a sort key for a found copy.  The copy of the vnode's last owner ranks highest."""
     return member.slot == vnode.last_owner, copy_state.kind != "dropped"
 
 
@@ -457,7 +460,7 @@ def _list_sender(draft: Draft, number: int, winner: CopyState, copy_states: Copy
 
 
 def _keep_all(draft: Draft, number: int, copy_states: CopyStates, winner: Member | None) -> None:
-    """List as kept each copy that may have writes which no other has, even if it is unreported."""
+    """List as kept each copy of a suspended vnode that may have writes which no other copy has."""
     vnode = draft.vnodes[number]
     for copy in vnode.copies:
         draft.list_copy(number, replace(copy, status="kept", has_lost=True))
@@ -474,7 +477,8 @@ def _keep_all(draft: Draft, number: int, copy_states: CopyStates, winner: Member
 
 
 def _last_generation(draft: Draft, number: int, copy_states: CopyStates) -> int:
-    """Return the vnode's highest known generation, so that the next one matches no old copy."""
+    """Return the highest generation of a vnode that the record or a copy of its lineage has."""
+    # The next generation must match no old copy.
     own = draft.vnodes[number].generation
     used = [
         each.generation for each in copy_states.values() if lineage(each.generation) == lineage(own)

@@ -19,11 +19,11 @@ from uring.errors import UringError
 @define
 class Reports:
     texts: dict[str, list[str]] = Factory(lambda: defaultdict(list))
-    """The descriptions of stuck work, by the worker or other subject that they are about."""
+    """The messages in which workers report stuck work, by the name of what is stuck."""
     folders: dict[str, ReportFolder] = Factory(dict)
     """The workers' status reports by the ring's name, for each ring that has running workers."""
     unchecked: str = ""
-    """Why ``texts`` may be incomplete, or "" if it is complete."""
+    """Why some reports of stuck work could not be read, or "" if all were read."""
 
     def of_worker(self, state: RingState, worker: str) -> WorkerReport | None:
         process = state.processes.get(worker)

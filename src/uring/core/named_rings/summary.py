@@ -30,7 +30,7 @@ from uring.errors import Conflict
 
 type Ranges = list[list[int]]
 FEW_ENTRIES = 500
-"""Summaries use a thread if the records have more workers plus vnode ranges than this."""
+"""How many workers plus vnode ranges the rings can have before a thread must summarize them."""
 
 
 class ConflictSummary(TypedDict):
@@ -74,7 +74,7 @@ class WorkerSummary(TypedDict):
     lacks_backup: bool
     """Whether the worker is running, and reports a ``FolderStorage`` without a backup."""
     routing: WorkerFigures | None
-    """Its request figures, or None unless it is running, and belongs to a ``RingRouter``."""
+    """The worker's request statistics, or None unless it is running a ``RingRouter``."""
 
 
 class Move(TypedDict):
@@ -87,7 +87,7 @@ class Move(TypedDict):
 
 
 class OrderSummary(TypedDict):
-    """Vnodes that stay closed until one worker has loaded them from the backup."""
+    """A group of vnodes that nobody serves until one worker has loaded them from the backup."""
 
     worker: str | None
     rollback: bool
@@ -133,10 +133,10 @@ class Summary(TypedDict):
     foreign: list[ForeignSummary]
     stuck: list[Stuck]
     unchecked: str
-    """Why ``stuck`` and the workers' backups may be incomplete, or "" if they are complete."""
+    """Why this summary may lack some reports of stuck work or of backups, or "" if it has all."""
     routing: TotalFigures | None
     routing_unchecked: str
-    """Why ``routing`` may leave out some workers, or "" if all their reports were read."""
+    """Why the request statistics may leave out some workers, or "" if they include all."""
     error: str
     findings: list[dict[str, Any]]
     notices: list[dict[str, Any]]
@@ -146,7 +146,7 @@ class CheckedRing(NamedTuple):
     summary: Summary
     findings: list[Finding]
     notices: list[Finding]
-    """The summary's notices for the node's log, without those about a ``RingRouter``'s requests."""
+    """The ring's minor warnings for a node's log.  Those about routed requests are left out."""
 
 
 async def read_summaries(
@@ -183,7 +183,7 @@ async def check_rings(
 
 
 def _check(summary: Summary) -> CheckedRing:
-    """Complete ``summary`` with the fields that are derived from its other fields."""
+    """Diagnose a ring, and add the findings, notices and request totals to its ``summary``."""
     findings = list(check_named_ring(summary))
     notices = list(ring_notices(summary))
     summary["findings"] = [each.json() for each in findings]

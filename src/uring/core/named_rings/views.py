@@ -10,7 +10,7 @@ from uring.core.recipes.rings.state import RingState
 
 
 def as_ring(state: RingState) -> Ring:
-    """Return a read-only ``Ring`` for ``state``.  Its suspended vnodes have no owner or target."""
+    """Convert a named ring to the read-only model of the built-in ring, which plans work on."""
     members = [Node(it.name, it.slot, it.weight, is_worker=True) for it in state.members.values()]
     nodes = tuple(each for each in members if each.weight)
     leaving = tuple(each for each in members if not each.weight)
