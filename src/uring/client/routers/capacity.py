@@ -18,8 +18,8 @@ WAIT_SHARE = 0.9
 """The share of a request's remaining time for which its key may wait for an eviction.  The rest
 lets the request fail as "full", instead of timing out."""
 SCAN_PAUSE_SECONDS = 20e-6
-"""After a scan for keys to evict, the next one waits this long for each key in the worker.  That
-limits scans to a few percent of the CPU during a flood of requests."""
+"""The pause between two searches for keys to evict is this, times the worker's number of keys.
+That limits the searches to a few percent of the CPU during a flood of requests."""
 
 
 class Capacity:
@@ -32,14 +32,13 @@ class Capacity:
         self.keys: dict[LiveKey, None] = {}
         """The keys that count towards ``max_keys``, oldest first."""
         self.has_leaving_keys = False
-        """Whether a place will soon be free, because the last scan or eviction left a key
-        ending."""
+        """Whether some key was ending at the last check, so another may soon fit in."""
         self._shared = shared
         self._runtime = shared.runtime
         self._min_idle = min_idle
         self._waiting: dict[LiveKey, None] = {}
         self._candidates: deque[tuple[LiveKey, float]] = deque()
-        """The keys to evict, in order, each with its ``idle_since`` at the last scan."""
+        """The keys that can be evicted, in order, each with the time when it became idle."""
         self._scan_at = -math.inf
         self._has_warned = False
 
@@ -50,7 +49,7 @@ class Capacity:
         return live in self.keys
 
     def remove(self, live: LiveKey) -> None:
-        """Stop counting a key.  Its place goes to the longest waiting key, ahead of new ones."""
+        """Stop counting a key towards ``max_keys``, and count the longest waiting one instead."""
         self.keys.pop(live, None)
         first = next(iter(self._waiting), None)
         if first is not None and self.take(first):
@@ -96,7 +95,8 @@ class Capacity:
     # -- choosing a key ----------------------------------------------------------------------------
 
     async def _find_candidate(self) -> LiveKey | None:
-        """Return the next key to evict.  Scans are rate-limited, and waiting callers share one."""
+        """Return the next key to evict, or None if no key can be evicted."""
+        # Scans are rate-limited, and the callers that wait for one share it.
         scan_at = self._scan_at
         pause = scan_at - self._runtime.seconds()
         if pause > 0:
@@ -131,7 +131,7 @@ class Capacity:
         return waiting_since + STALLED_SECONDS <= now
 
     def _rank(self, live: LiveKey) -> tuple[float, ...]:
-        """Return a sort key for eviction.  Idle keys go first, or last with ``keeps_idle_keys``."""
+        """Return a sort key that puts the keys in the order in which they are evicted."""
         if self._shared.options.keeps_idle_keys:
             return live.is_idle, live.is_wanted, live.idle_since
         return not live.is_idle, live.idle_since

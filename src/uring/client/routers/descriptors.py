@@ -9,9 +9,10 @@ from contextlib import suppress
 from typing import NamedTuple
 
 PLENTY = 10_000
-"""More descriptors than a process is expected to open in one second."""
+"""With this many free descriptors, a process is assumed not to run out within a second."""
 FILES_PER_REUSE = 100
-"""A slow count of the open descriptors is reused ``min(open, free) // FILES_PER_REUSE`` times."""
+"""Listing the open file descriptors is slow, so the result is reused: once for each this many that
+are open, or that are free if those are fewer."""
 _UNLIMITED = 1 << 20
 
 

@@ -15,11 +15,11 @@ from enum import Enum, auto
 from attrs import define, frozen
 
 ANNOUNCING_SECONDS = 1.0
-"""How long a worker waits after announcing its drain before it leaves its listening sockets to a
-successor.  Workers that were signalled together look like each other's successors until then."""
+"""How long a worker keeps accepting connections after it has announced its drain.  Workers that
+were signalled together need this time to learn that none of them can replace the others."""
 UNATTENDED_SECONDS = 2.0
-"""After its server has left the listening sockets to a successor, a drain ends early if nobody
-accepts on them for this long.  A successor that is only rejoining causes a shorter gap."""
+"""How long a drain goes on while no worker accepts connections on the server's shared listening
+sockets.  A successor that only has to register again causes a shorter gap."""
 SETTLE_SECONDS = 1.0
 """How long a server that has stopped listening waits for the last connections to send their
 requests.  A stopping uvicorn would reset them."""
@@ -34,13 +34,13 @@ class DrainStatus:
     successor_timeout: float
     is_stopping: bool
     is_idle: bool
-    """Whether all keys or sessions have been unused for at least the option ``idle``'s seconds."""
+    """Whether none of the worker's keys or sessions was used in the last ``idle`` seconds."""
     is_announced: bool
     """Whether the cluster lists the worker as draining."""
     has_successor: bool
     successor_shares_sockets: bool
     others_accept: bool
-    """Whether any other worker, even a draining one, accepts on this server's sockets."""
+    """Whether another worker accepts connections on the same listening sockets as this one."""
 
 
 class Action(Enum):
@@ -59,12 +59,11 @@ class _History:
 
 
 class Drain:
-    """The drain of one server.
+    """Decides when a draining server closes its listening sockets, and when it stops.
 
     :param accept_until: Until when an idle server keeps listening, so that a load balancer can
         notice the drain.  None if the server cannot close its listening sockets.
-
-    :param on_early_end: Called with a worker's name in the log, and why its drain is cut short.
+    :param on_early_end: Called if a worker's drain is cut short, with its name and the reason.
     """
 
     def __init__(
@@ -79,11 +78,14 @@ class Drain:
         self._histories: dict[int, _History] = {}
         self._closed_at = -math.inf if accept_until is None else math.inf
         self._is_replaced = False
-        """Whether the server has stopped listening because a successor accepts on the same
-        sockets."""
+        """Whether the server has left its listening sockets to a successor that shares them."""
 
     def review(self, workers: Sequence[DrainStatus], is_relaying: bool, now: float) -> Action:
-        """Return the server's next step.  Call this regularly, with the same order of workers."""
+        """Return whether the server should wait, stop listening or stop.  Call this regularly.
+
+        :param workers: The status of each of the server's routers, always in the same order.
+        :param is_relaying: Whether the server is forwarding long-running calls to other workers.
+        """
         draining = []
         for number, worker in enumerate(workers):
             history = self._histories.setdefault(number, _History(self._began, self._began))

@@ -27,25 +27,24 @@ from uring.client.routers.uses import Use, UseKind
 from uring.utils.backoff import backoff_delay
 
 POLL_SECONDS = 0.1
-"""How often the uses of an ending key are checked.  They change their kind without notification."""
+"""How often a key that is about to end checks what its remaining uses are doing."""
 GRACE_SECONDS = 2.0
 LASTING_SECONDS = 1.0
-"""A call that has run this long is *slow*: its ending key serves new requests meanwhile."""
+"""After this long, a call counts as slow.  A key that is about to end, but has to wait for a slow
+call, serves new requests meanwhile instead of making them wait."""
 LAST_SECONDS = 5.0
-"""For this long before its deadline, a stopping worker admits nothing, so that requests finish."""
+"""A stopping worker admits no new calls in these last seconds of its ``shutdown_timeout``."""
 CANCELLED_SECONDS = 1.0
 """How long a cancelled call has to return."""
 LOST_SECONDS = 5.0
-"""After a lost lease or an eviction, how long a lifespan waits for the key's uses before it
-exits."""
+"""How long a key's uses get to return after a lost lease or an eviction, or are abandoned."""
 BACKOFF_SECONDS = 5.0
 BACKOFF_FACTOR = 5
 BACKOFF_SECONDS_MAX = 600.0
 
 SOCKETS: frozenset[UseKind] = frozenset({"socket"})
 LISTENERS: frozenset[UseKind] = SOCKETS | {"events"}
-"""The uses that a stop or a move need not wait for: they never finish, and their clients
-reconnect."""
+"""WebSockets and event streams.  They never finish, so a stop or a move need not wait for them."""
 _CANCELLABLE: frozenset[UseKind] = LISTENERS | {"read", "download"}
 _STREAMS: frozenset[UseKind] = frozenset({"upload", "download", "events"})
 
@@ -63,11 +62,9 @@ class Phase(Enum):
     SERVING = auto()
     """A task or a slow call delays the key's end anyway, so new requests are still served."""
     PAUSED = auto()
-    """The running calls are recent, and should finish soon, so new requests wait for the key to
-    end.  If a call turns out to be slow, the key serves again."""
+    """New requests wait for the key to end, because its running calls should finish soon."""
     CLOSED = auto()
-    """Nothing is left that is worth waiting for.  New requests wait, and listeners are
-    interrupted."""
+    """The key is ending now: new requests wait for that, and its listeners are interrupted."""
 
 
 def _lasting_since(now: float, options: KeyOptions) -> float:
@@ -77,7 +74,10 @@ def _lasting_since(now: float, options: KeyOptions) -> float:
 def phase(
     uses: Iterable[Use], listeners: frozenset[UseKind], now: float, options: KeyOptions
 ) -> Phase:
-    """Return how ending keys with these uses treat new requests, until time runs out."""
+    """Return whether keys that should end, but still have ``uses``, serve new requests.
+
+    :param listeners: The kinds of uses that are not waited for, because they never finish.
+    """
     lasting_since = _lasting_since(now, options)
     overdue_since = now - grace(options) - CANCELLED_SECONDS
     found = Phase.CLOSED
@@ -95,7 +95,7 @@ def phase(
 def serves_after_release(
     uses: Iterable[Use], released_at: float, now: float, options: KeyOptions
 ) -> bool:
-    """Return whether a key still admits requests after the application has released it.
+    """Return whether a key still admits requests after the application has asked to end it.
 
     It does while a listener, a task or a slow call delays its end.  Otherwise, new requests wait.
     """
@@ -111,12 +111,11 @@ def serves_after_release(
 
 @frozen
 class Stop:
-    """The deadlines of a stop.  However its uses behave, each lifespan gets a chance to exit."""
+    """The times at which a stopping worker interrupts, cancels and abandons its keys' uses."""
 
     options: KeyOptions
     interrupt_at: float = math.inf
-    """When ``shutdown_timeout`` runs out, and all uses are interrupted.  Infinite before the
-    stop."""
+    """When a stopping worker interrupts all remaining uses.  Infinite until the stop begins."""
 
     @property
     def has_begun(self) -> bool:
@@ -137,15 +136,14 @@ class Stop:
         return self.cancel_at + CANCELLED_SECONDS
 
     def give_up_at(self, abandoned_at: float) -> float:
-        """Return when the worker stops waiting for lifespans to exit, and lets its lease expire.
+        """Return when a stopping worker no longer waits for its keys' lifespans to exit.
 
-        That is ``timeout`` after the uses were abandoned, even if a blocked event loop delayed
-        that.
+        That is the option ``timeout`` after ``abandoned_at``, when it stopped waiting for the uses.
         """
         return max(self.abandon_at, abandoned_at) + self.options.timeout
 
     def deadline_of(self, began: float) -> float:
-        """Return when a stop interrupts a call.  It may run for ``shutdown_timeout`` at least."""
+        """Return when a stopping worker interrupts a call that has started at ``began``."""
         return max(self.interrupt_at, began + self.options.shutdown_timeout)
 
 
@@ -166,7 +164,6 @@ def _may_cancel(call: Use) -> bool:
 
 
 def _is_about_to_end(use: Use, now: float, options: KeyOptions) -> bool:
-    """Return whether the use has just been cancelled, or soon will be."""
     ended_by = use.interrupted_at + options.timeout + CANCELLED_SECONDS
     return now < ended_by < math.inf and _may_cancel(use)
 
@@ -178,13 +175,13 @@ class Outcome(Enum):
     """How an attempt to end a vnode's keys for a move has turned out."""
 
     MOVED = auto()
-    """The keys have ended.  The vnode's transfer can still fail."""
+    """All of the vnode's keys have ended, so it can be sent to its next worker."""
     WITHDRAWN = auto()
-    """The attempt was called off because of a slow call or a task.  The keys serve meanwhile."""
+    """The move is postponed for a slow call or a task, and the vnode's keys serve again."""
     FAILED = auto()
-    """A use or a lifespan has not ended in time, or a lifespan's exit has raised."""
+    """The vnode cannot move: a use or a lifespan has not ended in time, or a lifespan raised."""
     CUT_SHORT = auto()
-    """The vnode's handoff did not wait for the keys to end: it failed, or went on without them."""
+    """The ring stopped waiting for the vnode's keys to end: the move failed, or went on anyway."""
 
 
 @define
@@ -198,15 +195,16 @@ class Move:
     options: KeyOptions
     has_failed: bool = False
     is_slow: bool = False
-    """Whether an attempt was given up before the keys had ended.  The vnode then moves alone."""
+    """Whether an attempt to end the vnode's keys was given up.  Such a vnode is not moved in a
+    batch with others, which it would delay."""
     _wait_until: float = math.inf
     _retries: int = 0
     _retry_at: float = -math.inf
     _stragglers: frozenset[Use] = frozenset()
-    """The uses that made the last attempt fail.  The next attempt waits while they would again."""
+    """The uses that had not returned when the last attempt to end the vnode's keys failed."""
 
     def is_postponed(self, uses: Collection[Use], now: float) -> bool:
-        """Return whether it is too early for another attempt, given the keys' uses."""
+        """Return whether to wait before trying to end the vnode's keys, which have ``uses``."""
         if any(use in self._stragglers and _is_straggler(use) for use in uses):
             return True
         if now < self._retry_at and (self.has_failed or has_listeners(uses)):
@@ -214,7 +212,7 @@ class Move:
         return self.phase(uses, now) is Phase.SERVING
 
     def phase(self, uses: Iterable[Use], now: float) -> Phase:
-        """Return the keys' phase.  Uses can keep it from CLOSED for only ``shutdown_timeout``."""
+        """Return how the keys of a vnode that is due to move treat new requests now."""
         current = phase(uses, LISTENERS, now, self.options)
         if current is Phase.SERVING:
             self._wait_until = min(self._wait_until, now + self.options.shutdown_timeout)
@@ -249,7 +247,7 @@ def _is_straggler(use: Use) -> bool:
 
 @define
 class MoveAttempt:
-    """One attempt to end a vnode's keys, which admit nothing meanwhile."""
+    """One attempt to end a vnode's keys so that it can move.  They admit no calls meanwhile."""
 
     move: Move
     began: float
@@ -258,11 +256,11 @@ class MoveAttempt:
 
     @staticmethod
     def seconds_max(options: KeyOptions) -> float:
-        """Return the longest that an attempt can take, including the cleanup and the lifespans."""
+        """Return the longest that an attempt to end a vnode's keys can take."""
         return 2 * (grace(options) + options.timeout + CANCELLED_SECONDS)
 
     def review(self, uses: Collection[Use], now: float) -> Outcome | None:
-        """Return the outcome if the attempt must be given up now, or None if it goes on."""
+        """Return why to give up ending the vnode's keys, given their ``uses``, or None."""
         options = self.move.options
         if self._closed_at == math.inf:
             current = self.move.phase(uses, now)

@@ -17,21 +17,20 @@ RESERVE = 1 / 3
 """The share of the descriptor limit that idle keys must leave for connections and new keys."""
 HARMLESS = 1 / 4
 """No idle key is ended while less than this share of the limit on descriptors is in use."""
-FIRST_ESTIMATE = 3
-"""The descriptors per key that are assumed at first.  A SQLite database in WAL mode has this
-many."""
+FIRST_ESTIMATE = 3  # as for a SQLite database in WAL mode
+"""How many file descriptors a key is assumed to need until that has been measured."""
 DECAY = 0.9
-"""Each count can lower the estimated descriptors per key by at most this factor."""
+"""After a measurement, the estimate of descriptors per key is at least this share of the last."""
 MARGIN = 2
 """A key starts only when the free descriptors would suffice for this many average keys."""
 OPENING_SECONDS = 0.25
-"""How long a new key's first requests are expected to open further files."""
+"""For how long after its start a key is expected to open more files, in its first requests."""
 REVIEW_SECONDS = 0.25
 WAITING_REVIEW_SECONDS = 0.01
 
 
 class Key(Protocol):
-    """The part of ``LiveKey`` that the budget uses."""
+    """The attributes and methods of a ``LiveKey`` that :class:`FileBudget` needs."""
 
     idle_since: float
     changed: Condition
@@ -64,7 +63,7 @@ class FileBudget:
         self._waiting: dict[Key, None] = {}
         self._keys: dict[Key, None] = {}
         self._opening: dict[Key, float] = {}
-        """The keys that may not have opened their files yet, and when each was admitted."""
+        """The new keys that may not have opened their files yet, each with its start time."""
         self._per_key: float = FIRST_ESTIMATE
         self._baseline = math.inf
         """The descriptors that the process uses without any key."""
@@ -72,7 +71,7 @@ class FileBudget:
         self._has_warned = False
 
     def add(self, key: Key) -> None:
-        """Queue a key until its lifespan can get descriptors.  Then notify ``key.changed``."""
+        """Queue a new key until enough descriptors are free, and then notify ``key.changed``."""
         if self._count is None:
             return
         self._waiting[key] = None
@@ -118,7 +117,7 @@ class FileBudget:
             self.admit(key)
 
     def _make_room(self, usage: Usage) -> int:
-        """End as many idle keys as necessary, and return how many keys can start now."""
+        """End idle keys to free descriptors, and return how many waiting keys can start now."""
         self._update_estimate(usage)
         room = math.floor((usage.free - usage.limit * RESERVE) / self._per_key)
         excess = len(self._opening) + len(self._waiting) - room

@@ -1,4 +1,4 @@
-"""The keys of one worker.  Each has one *operation*, a task that claims, serves and releases it."""
+"""One worker's table of keys, which runs each key in a task from its start to its end."""
 
 import contextvars
 import math
@@ -18,12 +18,13 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 PREVIOUS_OWNERSHIP_SECONDS = 1.0
-"""After a key's lease is lost, how long requests wait for it to end before they go elsewhere."""
+"""How long a key that has lost its lease makes new requests wait, before it refuses them."""
 STOPPING_SECONDS = 0.5
-"""How long a request waits for a key that a stop has closed, before its entry tries again."""
+"""How long a stopping worker lets a request wait for a closed key, before it refuses it."""
 
 type Operation = Callable[[LiveKey], Awaitable[Refusal | None]]
-"""Obtains the key, calls :meth:`LiveKey.serve` and releases the key, or returns why it cannot."""
+"""A function that runs one ownership of a key: it makes this worker the owner, serves the key until
+that ends, and gives it up.  It returns a refusal if the worker cannot become the owner."""
 
 
 class KeyTable:
@@ -44,14 +45,17 @@ class KeyTable:
         self._variables = contextvars.copy_context()
 
     def admit(self, key: str, use: Use) -> LiveKey | None:
-        """Add ``use`` to ``key``, if that is live here."""
+        """Add ``use`` to ``key`` without waiting.  Return None unless the key admits it now."""
         live = self.keys.get(key)
         return live if live is not None and live.admit(use) else None
 
     async def acquire(
         self, key: str, use: Use, operation: Operation, deadline: float
     ) -> LiveKey | Refusal:
-        """Add ``use`` to ``key`` once it is live.  Run ``operation`` for a key not in the table."""
+        """Wait until ``key`` is live in this worker, and add ``use`` to it, or else refuse.
+
+        :param operation: Takes ownership of the key and serves it, unless that has already begun.
+        """
         while True:
             live = self.keys.get(key)
             is_new = live is None
@@ -68,7 +72,7 @@ class KeyTable:
                 return outcome
 
     async def _wait(self, live: LiveKey, use: Use, deadline: float) -> LiveKey | Refusal | None:
-        """Wait until the key admits ``use``, or refuses it.  Return None if it has just ended."""
+        """Wait until the key admits or refuses ``use``.  Return None if the key ends first."""
         began = self._runtime.seconds()
         while not live.admit(use):
             now = self._runtime.seconds()
@@ -91,7 +95,7 @@ class KeyTable:
         return Refusal("unavailable", _DELAYS[live.stage])
 
     def start(self, live: LiveKey, operation: Operation) -> None:
-        """Add a key to the table, and run ``operation`` for it in a task, until the key is done."""
+        """Add a key to the table, and start a task in which ``operation`` owns and serves it."""
         self.keys[live.key] = live
         self._variables.copy().run(self._runtime.spawn, self._operate(live, operation))
 
@@ -110,7 +114,7 @@ class KeyTable:
 
     @property
     def is_idle(self) -> bool:
-        """Whether all keys have been unused for at least the option ``idle``'s seconds."""
+        """Whether none of the worker's keys was used in the last ``idle`` seconds (an option)."""
         unused_since = self._runtime.seconds() - self.shared.options.idle
         return all(
             live.is_idle and live.idle_since <= unused_since
@@ -124,9 +128,9 @@ class KeyTable:
 
 
 def _deserves_own_operation(use: Use, outcome: LiveKey | Refusal) -> bool:
-    """Return whether to retry after a refusal that another request's operation has produced.
+    """Return whether a refused request should try to start the key itself.
 
-    That request may not have been allowed to claim the key, or to evict another, while this one is.
+    It has waited for another request's attempt, which may not have been allowed to claim or evict.
     """
     if isinstance(outcome, LiveKey):
         return False

@@ -26,7 +26,8 @@ READ_SECONDS = 1.0
 READ_PAUSE_SECONDS = 0.1
 """The pause between two reads of the list of workers, which limits the load from forged tags."""
 REJOIN_SECONDS = 5.0
-"""How long a worker that has started in an outage waits for the others to register again."""
+"""How long after an outage a new worker waits for the others to register, before it concludes that
+an unknown tag's process is gone."""
 REVIEW_SECONDS = 0.25
 
 
@@ -36,7 +37,7 @@ class Process:
     is_stopping: bool = False
     """Whether the process is stopping or draining, so that it should get no new sessions."""
     read_at: float = -math.inf
-    """When a read of the cluster's list found this process, or -inf once the watch has seen it."""
+    """When a direct query of the cluster found this process, or -inf once a watch event has."""
     probe: Task[None] | None = None
 
 
@@ -58,7 +59,6 @@ class KnownProcesses:
         self._read_wanted = Condition(context.runtime)
 
     def update(self) -> None:
-        """Take note of the workers that the cluster lists now."""
         workers = self._membership.workers.values()
         self._listed = {worker.tag for worker in workers}
         for worker in workers:
@@ -82,7 +82,7 @@ class KnownProcesses:
         return refusal == EXITED or (refusal == UNREACHABLE and self.is_unlisted(tag))
 
     def is_unlisted(self, tag: str) -> bool:
-        """Return whether the cluster does not list a process, and no outage explains that."""
+        """Return whether the process with ``tag`` is not registered, even allowing for outages."""
         process = self.by_tag.get(tag)
         if process is None:
             return True
@@ -99,7 +99,7 @@ class KnownProcesses:
             self.note_outage()
 
     async def keep_probing(self) -> None:
-        """Forget the processes that are gone, even if no request asks for them."""
+        """Keep pinging the processes that are no longer registered, and forget the dead ones."""
         try:
             while True:
                 await self._runtime.sleep(REVIEW_SECONDS)
@@ -121,7 +121,7 @@ class KnownProcesses:
     # -- unknown tags ------------------------------------------------------------------------------
 
     async def look_up(self, tag: str, deadline: float) -> bool:
-        """Ask the cluster for an unknown tag.  Return whether it is now known, or surely gone."""
+        """Ask the cluster which process has ``tag``.  Return False if that remains uncertain."""
         membership = self._membership
         # The current read may have begun before that worker joined.
         wanted = self._begun_reads + 1

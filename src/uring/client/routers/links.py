@@ -28,7 +28,7 @@ from uring.utils.runtime.frames import FrameDecoder, FrameError, encode_frame
 from uring.utils.runtime.network import PausableStream
 
 FRAME_BYTES_MAX = 65 << 20
-"""This limits a WebSocket message to 64 MiB.  HTTP bodies are split."""
+"""The largest message between two workers.  It leaves room for a WebSocket message of 64 MiB."""
 QUEUED_BYTES_MAX = 128 << 10
 """A connection stops reading while more than this many received bytes wait to be consumed."""
 UNANSWERED_SECONDS_MAX = 90.0
@@ -63,7 +63,7 @@ class _Frame(msgspec.Struct, array_like=True, tag=True):
 
 
 class Request(_Frame):
-    """Starts an exchange: the entry offers a request or a WebSocket to this worker."""
+    """The message with which an entry offers an HTTP request or a WebSocket to another worker."""
 
     key: str
     """The key as the client has sent it, and not its digest."""
@@ -72,14 +72,12 @@ class Request(_Frame):
     seconds: float
     """How long the worker may wait for the key to become live before it refuses."""
     scope: ForwardedScope
-    """The request's method, path, headers and so on, for the application."""
     may_evict: bool = False
     """Whether the worker may end another key to make room, because all workers are full."""
 
 
 class Event(_Frame):
     message: dict[str, Any]
-    """An ASGI message, from the client to the application or the other way."""
 
 
 class Wanted(_Frame):
@@ -96,7 +94,7 @@ class Goodbye(_Frame):
 
 
 class Ping(_Frame):
-    """Checks that a worker responds.  The worker echoes it if the connection has no request."""
+    """A message that tests whether a worker responds.  It is echoed on an idle connection."""
 
 
 Frame = Request | Refusal | Event | Wanted | Ended | Goodbye | Ping
@@ -134,9 +132,9 @@ class Link:
     def __init__(self, channel: Channel, patience: float = UNANSWERED_SECONDS_MAX) -> None:
         self.is_closed = False
         self.has_heard = False
-        """Set whenever data arrives.  Whoever checks for silence resets it."""
+        """Whether any data has arrived since this flag was last reset."""
         self.on_frame: Callable[[Frame], bool] = lambda frame: True
-        """Sees each frame as it arrives, and returns whether to queue it for :meth:`take`."""
+        """Called with each message that arrives.  If it returns False, the message is dropped."""
         self.on_close: Callable[[], None] = lambda: None
         self._loop = asyncio.get_running_loop()
         self._decoder = FrameDecoder(FRAME_BYTES_MAX)
@@ -163,7 +161,7 @@ class Link:
             resolve(waiter, None)
 
     def changed(self) -> asyncio.Future[None]:
-        """Return a future that resolves on a frame, room to write, a close, or :meth:`wake`."""
+        """Return a future that resolves on new input, room to write, a close, or :meth:`wake`."""
         waiter = self._loop.create_future()
         if self._waiters:
             self._waiters = [each for each in self._waiters if not each.done()]
@@ -253,7 +251,7 @@ class Link:
     # -- closing -----------------------------------------------------------------------------------
 
     def close(self) -> None:
-        """Close the connection, after what was written.  Queued frames stay available."""
+        """Close the connection once its output is sent.  Received messages can still be read."""
         if not self.is_closed:
             self._flush()
             self._stream.close()

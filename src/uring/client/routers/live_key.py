@@ -17,7 +17,7 @@ from uring.utils.inputs.escaping import one_line
 from uring.utils.runtime.base import Condition, Task
 
 type Reason = Literal["stop", "move", "room"]
-"""Why a key is closed.  "room" means that the worker needs its place or its file descriptors."""
+"""Why a key is closed: its worker stops, its vnode moves, or another key needs the room."""
 
 
 class Lease(Protocol):
@@ -26,15 +26,15 @@ class Lease(Protocol):
 
 
 class LiveKey:
-    """An attempt to own a key, and that ownership if the attempt succeeds; see ``stages.py``."""
+    """One ownership of a key in this process, from the attempt to get the key until it ends."""
 
     def __init__(self, shared: Shared, key: str) -> None:
         self.key = key
         self.stage = Stage.CLAIMING
-        """Only :meth:`advance` changes it."""
+        """Where the key is in its life cycle, such as starting, live or ending."""
         self.changed = Condition(shared.runtime)
         self.refusal: Refusal | None = None
-        """Why the key has never become live."""
+        """The answer for the waiting requests if the key has failed to become live."""
         self._shared = shared
         self._seconds = shared.runtime.seconds
 
@@ -54,8 +54,8 @@ class LiveKey:
         self.is_wanted = False
         """Whether the application has accepted the key.  Only then does it stay live while idle."""
         self.has_redirected = False
-        """Whether the application has sent a redirect.  That may or may not mean that the key has
-        state, because both a successful POST and a failed login can end in one."""
+        """Whether the application has answered a request for this key with a redirect.  The key may
+        then have state, as after a successful POST, or none, as after a failed login."""
         self._waiters = 0
         self._claimers = 0
 
@@ -64,13 +64,13 @@ class LiveKey:
         self.lost_at = math.inf
         self.is_released = False
         self._released_at: float | None = None
-        """When the application released the live key.  New requests then wait for the key to
-        end."""
+        """When the application asked to end this key, if it did so while the key was live."""
         self._abandon_at = math.inf
-        """When the lifespan exits even if uses are still running.  Infinite until :meth:`end`."""
+        """When an ending key stops waiting for its uses, and exits its lifespan.  Else infinity."""
 
     def advance(self, stage: Stage) -> None:
-        """Go to ``stage``, if ``TRANSITIONS`` allows that.  The caller notifies :attr:`changed`."""
+        """Set the key's life-cycle stage.  Raises RuntimeError for a forbidden transition."""
+        # The caller notifies ``changed``.
         if stage is not self.stage and (self.stage, stage) not in TRANSITIONS:
             raise RuntimeError(f"a key cannot go from {self.stage.name} to {stage.name}")
         self.stage = stage
@@ -100,7 +100,6 @@ class LiveKey:
 
     @property
     def is_stopping(self) -> bool:
-        """Whether the key's worker has begun to stop."""
         return self._shared.is_stopping
 
     @property
@@ -124,7 +123,7 @@ class LiveKey:
             self.changed.notify()
 
     def reopen(self, reason: Reason) -> None:
-        """Undo :meth:`close`, unless the key is already ending."""
+        """Admit calls again, unless the key is also closed for another reason, or is ending."""
         if reason in self.closed_for:
             self.closed_for -= {reason}
             self.changed.notify()
@@ -155,7 +154,7 @@ class LiveKey:
             self._shared.interruptions.interrupt(use)
 
     def interrupt_if(self, is_due: Callable[[Use], bool]) -> bool:
-        """Interrupt some of the uses, and return whether there were any."""
+        """Interrupt each use for which ``is_due`` is true, and return whether there was one."""
         due = list(filter(is_due, self.uses))
         for use in due:
             self.interrupt(use)
@@ -164,7 +163,7 @@ class LiveKey:
     # -- uses --------------------------------------------------------------------------------------
 
     def admit(self, use: Use) -> bool:
-        """Add a request or a socket, unless the key takes none now."""
+        """Add a call to the key's uses.  Return False if the key admits none now."""
         if self.stage is not Stage.LIVE or self.closed_for:
             return False
         if self._released_at is not None and not endings.serves_after_release(
@@ -174,7 +173,7 @@ class LiveKey:
         return self._add(use)
 
     def add_task(self, use: Use) -> bool:
-        """Add a spawned task, unless the key is ending."""
+        """Add a spawned task to the key's uses.  Return False if the key is ending."""
         if self.stage not in ACTIVE or not self._add(use):
             return False
         self.is_wanted = True
@@ -206,9 +205,9 @@ class LiveKey:
             self.changed.notify()
 
     def add_claimer(self) -> None:
-        """Keep the key from becoming idle while the request that has called ``claim`` is running.
+        """Keep the key live for a request that has created it with ``claim``, while that runs.
 
-        Unlike a use, a claimer does not delay the key's end after a stop or a lost lease.
+        Unlike a use, that request does not delay the key's end after a stop or a lost lease.
         """
         self._claimers += 1
 
@@ -229,7 +228,7 @@ class LiveKey:
     # -- the ownership -----------------------------------------------------------------------------
 
     async def serve(self, lease: Lease, token: int) -> None:
-        """Own the key under ``lease``, and return once its lifespan has exited."""
+        """Enter the key's lifespan, admit calls until the key ends, and exit the lifespan."""
         self._lease = lease
         self.token = token
         self.advance(Stage.STARTING)
@@ -279,7 +278,7 @@ class LiveKey:
             await self._wait_or_report(lambda: task.is_done, shared.options.timeout, "its lifespan")
 
     async def linger(self) -> None:
-        """After :meth:`serve`, wait for the abandoned uses."""
+        """Wait for the uses that are still running although the key's lifespan has exited."""
         self.advance(Stage.LINGERING)
         cause = "a request or a task that has not returned"
         await self._wait_or_report(lambda: not self.uses, 0, cause)
@@ -305,7 +304,7 @@ class LiveKey:
             await self.changed.wait(None if left == math.inf else left)
 
     def _seconds_to_stay(self) -> float:
-        """Return the seconds until the key may have to end, or at most 0 if it must end now."""
+        """Return how long until the next check of whether the key ends, or at most 0 to end it."""
         if self._must_end or (self.closed_for and not self.uses):
             return 0
         if self._is_needed:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class MemberOwners(ABC):
-    """Accepts forwarded requests on a port of its own, and announces its drain and its stop."""
+    """The base class for a worker of ``Router`` or ``SessionRouter``: its port, drain and stop."""
 
     kind = "router"
     table: KeyTable
@@ -50,7 +50,7 @@ class MemberOwners(ABC):
 
     @abstractmethod
     def _check_hello(self, hello: Hello) -> None:
-        """Raise StepFailed or SessionEnded unless this worker can accept the connection."""
+        """Raise unless an incoming connection's first message is meant for this very worker."""
 
     async def _handler_for(self, hello: Hello) -> ConnectionHandler:
         async def serve(channel: Channel) -> None:
@@ -60,7 +60,7 @@ class MemberOwners(ABC):
         return ConnectionHandler(self._membership.secret, serve)
 
     def drain(self, seconds: float) -> None:
-        """Leave new keys and sessions to the other workers."""
+        """Announce that this worker drains for up to ``seconds``, so that others take new keys."""
         self._membership.announce_drain(seconds)
 
     def drain_status(self) -> DrainStatus:

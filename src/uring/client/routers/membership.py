@@ -41,7 +41,7 @@ def has_placeholders(workers: Iterable[Item]) -> bool:
 
 
 def check_kind(record: Worker, other: Worker) -> None:
-    """Raise InvalidValue unless the two workers can belong to one router."""
+    """Raise InvalidValue if the worker ``record`` cannot share a router with ``other``."""
     if record.has_digests and not other.tag:
         raise InvalidValue(
             "this Router records only digests of its keys, because they come from a cookie or an "
@@ -57,7 +57,7 @@ def check_kind(record: Worker, other: Worker) -> None:
 
 
 class Membership(Session):
-    """Keeps a worker registered.  It retries forever, as keyless requests still work meanwhile.
+    """Keeps a worker registered in the cluster, and tracks the router's other workers.
 
     :param on_end: Called with each lease that has ended, and whether it was this worker's.
     """
@@ -72,6 +72,7 @@ class Membership(Session):
         on_end: Callable[[int, bool], None],
     ) -> None:
         self._problem = Problem(context, worker_subject(name), kind="cluster")
+        # It retries forever, because requests without a key still work meanwhile.
         joining = JoinLoop(
             context,
             worker_subject(name),
@@ -83,10 +84,10 @@ class Membership(Session):
         self.workers: dict[int, Worker] = {}
         """The running workers by their leases, including this one."""
         self.is_restoring = False
-        """Whether the cluster was restored, and earlier workers may still own keys that it has no
-        records of.  Their registrations stay, empty, for as long as their leases could last."""
+        """Whether the cluster was restored from a backup so recently that workers from before may
+        still own keys, of which it has no records."""
         self.on_change: Callable[[], None] = lambda: None
-        """Called once the watch has filled :attr:`workers`, and after each change."""
+        """Called when the list of workers has first been read, and whenever it changes."""
         self.record = record
         self.secret = b""
         self.changed = self._changed
@@ -94,8 +95,8 @@ class Membership(Session):
         self._followed = FollowedKeys(context, workers_prefix(name), raises="never")
         self._on_end = on_end
         self.prepared: HeldLease | None = None
-        """The lease for which the worker has fetched :attr:`secret`, and checked the other
-        workers."""
+        """The lease under which the worker is ready to register, as it has fetched the router's
+        secret and found no incompatible worker.  None until then."""
         self._has_registered = False
 
     @property
@@ -107,7 +108,7 @@ class Membership(Session):
 
     @property
     def obstacle(self) -> str:
-        """Why this worker cannot join, or "" if it has joined, or only has to wait."""
+        """The error that keeps this worker from registering, or "" if there is none."""
         if self.error is not None:
             return "its client was closed"
         return "" if self.registered_at else self.joining.refusal
@@ -136,7 +137,7 @@ class Membership(Session):
         return self.record.is_draining and bool(self.successors)
 
     def start(self, *tasks: Awaitable[None]) -> None:
-        """Join in the background, and run ``tasks`` until the membership is closed."""
+        """Register the worker in the background, and run ``tasks`` until this object is closed."""
         self.open(self._follow(self._followed), *tasks)
 
     def announce_drain(self, seconds: float) -> None:
@@ -154,7 +155,7 @@ class Membership(Session):
         self.publish_soon()
 
     async def read_list(self) -> list[Item]:
-        """Read the workers' registrations from the cluster.  :attr:`workers` can lag behind."""
+        """Fetch the current registrations of the router's workers from the cluster."""
         return [each async for each in self.calls.keys(workers_prefix(self._name))]
 
     # -- joining -----------------------------------------------------------------------------------

@@ -1,4 +1,4 @@
-"""Ends the keys of a ``RingRouter``'s vnodes for their handoffs, as ``endings.py`` prescribes."""
+"""Ends the keys of a ``RingRouter``'s vnode, so that the vnode can move to another worker."""
 
 import math
 from collections.abc import Iterator, Sequence
@@ -92,7 +92,7 @@ class RunningAttempt:
 
 
 class Moves:
-    """The ``DrainPolicy`` of a ``RingRouter``: tells the ring when a vnode's keys can be ended."""
+    """Tells a ``RingRouter``'s ring when a vnode can move, and ends the vnode's keys for that."""
 
     def __init__(self, table: KeyTable, resources: Resources) -> None:
         self._shared = table.shared

@@ -19,7 +19,7 @@ from uring.core.recipes.argument_checks import (
 from uring.core.recipes.routers import KEYS_MAX, name_problem
 
 type Lifespan = Callable[[Any], AbstractAsyncContextManager[Any]]
-"""The application's lifespan.  It is called with the ``LiveKey``."""
+"""The application's function that takes a ``LiveKey``, and returns that key's context manager."""
 TIMEOUT_SECONDS_MIN = 0.01
 SUCCESSOR_SECONDS = 30
 _TERMS = Terms("forwarding", "requests", "cert_key", "docs/guides/router.md#containers-and-tls")
@@ -32,14 +32,13 @@ class KeyOptions:
     timeout: float
     shutdown_timeout: float
     max_keys: int
+    # The simulator passes None, to be deterministic.
     count_descriptors: Callable[[], Usage] | None = None
-    """Counts the open file descriptors.  None in the simulator, whose runs must be
-    deterministic."""
+    """Returns the process's open file descriptors and their limit.  None turns that check off."""
     keeps_idle_keys: bool = False
     """Whether accepted keys stay live however long they are idle, as nothing saves their state."""
     successor_timeout: float = SUCCESSOR_SECONDS
-    """A drain ends after this long without a successor, as the whole service is probably
-    stopping."""
+    """How long a drain goes on without a successor, as when the whole service is stopping."""
 
 
 def check_router_name(name: str) -> str:
@@ -77,7 +76,7 @@ def check_forwarding_port(
     cert_key: Any,
     plaintext: Any,
 ) -> PortOptions:
-    """Check the port's options.  ``advertise`` may be a bare host, and implies ``listen``."""
+    """Validate the options of the port on which a worker accepts forwarded requests."""
     if advertise is not None:
         advertise = _with_port(check_text("advertise", advertise))
     return check_port_options(

@@ -15,11 +15,11 @@ from uring.core.recipes.rings.state import Parties
 from uring.utils.runtime.network import Network
 
 CONTACT_SECONDS = 2.0
-"""How long a startup waits for a first response of the cluster."""
+"""How long a starting worker waits for the cluster's first response before it goes on."""
 
 
 class Peer(NamedTuple):
-    """Another worker, under one lease.  For a ``SessionRouter``, ``lease`` encodes its tag."""
+    """Another worker's name, lease and address.  A ``SessionRouter`` puts its tag in ``lease``."""
 
     name: str
     lease: int
@@ -27,7 +27,7 @@ class Peer(NamedTuple):
 
 
 class Identity(NamedTuple):
-    """This worker's credentials for a handshake."""
+    """What this worker presents to authenticate itself when it connects to another worker."""
 
     group: str
     """The name of the router or of the ring."""
@@ -47,9 +47,9 @@ class Attempt(Protocol):
 
 
 def explain(refusal: Refusal | None, lease: HeldLease | None) -> Refusal | None:
-    """Return ``refusal``, or NO_CLUSTER if this worker has trouble renewing its own ``lease``.
+    """Return the refusal to show a client: ``refusal``, or one that blames the cluster.
 
-    An outage of the cluster also stops the owners, so it is then the likely cause.
+    The cluster is blamed if this worker cannot renew its own ``lease``, which suggests an outage.
     """
     is_overdue = lease is None or lease.seconds_left < lease.ttl / 2
     if refusal is not None and refusal.code not in ("failed", "full") and is_overdue:
@@ -58,10 +58,10 @@ def explain(refusal: Refusal | None, lease: HeldLease | None) -> Refusal | None:
 
 
 class Forwarding(Protocol):
-    """The connections between workers."""
+    """The interface to the connections over which workers forward requests to each other."""
 
     sockets: str
-    """Identifies the listening sockets of this worker's server, if they are known."""
+    """An ID that is equal for the workers that share their listening sockets, or "" if unknown."""
 
     async def probe(self, peer: Peer) -> Refusal | None:
         """Ping a worker.  Return None if it responds, and otherwise UNREACHABLE or EXITED."""
@@ -78,7 +78,7 @@ class Forwarding(Protocol):
 
 class Owners(Protocol):
     kind: str
-    """Whether the workers form a "router" or a "ring"."""
+    """The word for this group of workers in messages: "router" or "ring"."""
     subject: str
     table: KeyTable
     stopping: Stopping
@@ -87,7 +87,7 @@ class Owners(Protocol):
 
     @property
     def lease(self) -> HeldLease | None:
-        """The lease under which this worker has joined, if it has."""
+        """The lease under which this worker is registered in the cluster, or None."""
 
     @property
     def identity(self) -> Identity | None: ...
@@ -97,7 +97,7 @@ class Owners(Protocol):
         """How long a worker with a valid lease may be silent before its connections are cut."""
 
     async def start(self, forwarding: Forwarding) -> None:
-        """Open the port, and join.  An unreachable cluster does not make this fail."""
+        """Accept forwarded requests, and register this worker.  A cluster outage is no error."""
 
     async def route(self, key: str, attempt: Attempt, deadline: float) -> Refusal | None:
         """Offer a request to workers until one takes it, or return why none has."""
@@ -114,4 +114,4 @@ class Owners(Protocol):
         """Begin to end the keys.  Their uses are interrupted at ``deadline``."""
 
     async def close(self) -> None:
-        """Close the port, and revoke the lease, unless a key's lifespan has yet to exit."""
+        """Stop accepting forwarded requests.  Revoke the lease if all lifespans have exited."""

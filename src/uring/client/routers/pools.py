@@ -23,14 +23,14 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 HANDSHAKES_MAX = 16
-"""How many connections to one worker are opened at a time.  Its port limits handshakes, too."""
+"""The most connections to one worker that can be in their handshake at the same time."""
 IDLE_MAX = 256
 IDLE_SECONDS = 30.0
 CHECK_SECONDS = 1.0
 
 
 def _shows_exit(error: StepFailed) -> bool:
-    """Return whether the worker's port is closed, or belongs to another worker."""
+    """Return whether a failure to connect to a worker proves that its process has exited."""
     cause = error.__cause__ and error.__cause__.__cause__
     return isinstance(cause, ConnectionRefusedError) or str(error) == WRONG_ADDRESS
 
@@ -48,7 +48,7 @@ async def _accepts_connections(address: str) -> bool:
 
 
 class Pool:
-    """The connections to one worker."""
+    """The connections from this worker to one other worker, which are reused across requests."""
 
     def __init__(
         self, context: Context, owners: Owners, peer: Peer, problems: ProblemGroup
@@ -56,7 +56,7 @@ class Pool:
         self.failing_since = math.inf
         """Since when the worker has not responded, or infinity if it does."""
         self.refusal = UNREACHABLE
-        """Why :meth:`open` has last failed."""
+        """The refusal that says why the last attempt to connect to the worker has failed."""
         self.is_silent = False
         """Whether the worker accepts connections, but has not answered for a while."""
         self.peer = peer
@@ -69,7 +69,7 @@ class Pool:
         self._idle: dict[Link, float] = {}
         self._active: set[Link] = set()
         self._retired: set[Link] = set()
-        """The connections in use on which the worker has sent Goodbye, so they are not reused."""
+        """The busy connections that the other worker has asked not to reuse."""
         self._handshakes = asyncio.Semaphore(HANDSHAKES_MAX)
         self._has_ended = False
         self._is_doubted = False
@@ -93,7 +93,6 @@ class Pool:
         return None
 
     def put_back(self, link: Link, is_reusable: bool) -> None:
-        """Return a connection to the pool after a request, or close it if it cannot be reused."""
         self._active.discard(link)
         link.discard_queued()
         if self._has_ended or link in self._retired or len(self._idle) >= IDLE_MAX:
@@ -104,7 +103,7 @@ class Pool:
             link.close()
 
     def end(self) -> None:
-        """Cut the connections, but deliver the replies that have already arrived."""
+        """Close all connections to the worker, once the replies that it has sent are read."""
         self._has_ended = True
         self._monitor.cancel()
         self._problems.resolve(self.peer)

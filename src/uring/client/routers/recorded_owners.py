@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 
 class _Claim(Use):
-    """A placeholder use, which keeps a key live until :meth:`RecordedOwners.claim` returns it."""
+    """A dummy use, which keeps a key live while the application's ``claim`` call is running."""
 
     kind: UseKind = "request"
     may_evict = True  # no other worker can take its key
@@ -50,7 +50,7 @@ class _Claim(Use):
 
 
 class RecordedOwners(MemberOwners):
-    """The :class:`Owners` of a ``Router``."""
+    """Finds each key's owner for a ``Router``, and claims the keys that have none."""
 
     _records: Records
     _search: Search
@@ -106,7 +106,6 @@ class RecordedOwners(MemberOwners):
         self._sweeping = context.runtime.spawn(self._records.keep_sweeping())
 
     async def _read_workers(self) -> list[Worker]:
-        """Return the registered workers, or [] if the cluster does not respond."""
         reading = self._context.lease_calls(self._ttl).page(workers_prefix(self._name))
         with suppress(UringError, TimeoutError):
             page = await self._context.runtime.timeout(CONTACT_SECONDS, reading)

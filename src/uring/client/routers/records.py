@@ -35,10 +35,9 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 SWEEP_SECONDS = 30.0
-"""How often a worker *sweeps*: it compares the records on its lease with the keys that it
-serves."""
+"""How often a worker checks that its records in the cluster match the keys that it serves."""
 DOUBT_SECONDS = 1.0
-"""How soon a worker checks its records after a failed request, which may have left one behind."""
+"""How soon after a failed claim or deletion a worker looks for records that it has left behind."""
 FULL = Refusal("full", "all workers are full")
 NOT_JOINED = Refusal("busy", "the worker has not joined the router; see its log")
 
@@ -70,7 +69,7 @@ class Records:
         is_explicit: bool = False,
         evict_until: float | None = None,
     ) -> Refusal | None:
-        """Claim and serve a key, or find out who owns it; see :data:`Operation`.
+        """Claim a key, serve it until it ends, and delete its record.  Or return a refusal.
 
         ``is_explicit`` is true for the application's own ``claim``, which a drain does not refuse.
         With ``evict_until``, a full worker evicts a key, and waits until then for its place.
@@ -147,7 +146,7 @@ class Records:
         return NOT_JOINED
 
     async def _defer_to(self, record: Item | None, lease: HeldLease) -> Refusal | None:
-        """Return a refusal if another worker owns the record.  Delete one that nobody serves."""
+        """Return a refusal if a key's record is another worker's.  Delete it if it is orphaned."""
         if record is None:
             return None
         if not record.lease:
@@ -178,7 +177,7 @@ class Records:
             self._has_doubts = True  # the sweep is still due
 
     async def _sweep(self, lease: HeldLease) -> None:
-        """Delete this worker's records that have no key, and end its keys that have no record."""
+        """Delete this worker's records of keys that it lacks, and end keys that lack a record."""
         table = self._table
         served = [live for live in table.keys.values() if live.stage is Stage.LIVE]
         records = await self._calls.lease_keys(lease.id)

@@ -5,7 +5,8 @@ from typing import Literal
 import msgspec
 
 type Code = Literal["moved", "free", "full", "busy", "unavailable", "failed"]
-"""
+"""Why a worker has refused a request:
+
 moved
     Another worker owns the key.
 free
@@ -25,15 +26,12 @@ class Refusal(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """A worker's answer that it has not run a request, so that retrying it elsewhere is safe."""
 
     code: Code
-    """The kind of refusal, which tells the entry where to try next."""
     text: str
-    """The explanation in the 503 response.  Any client can read it, so it has no address or
-    token."""
+    """The explanation in the 503 response.  It is public, so it has no address or token."""
     owner: int = 0
     """For "moved", the lease of the worker that owns the key, or 0 if that is unknown."""
     can_evict: bool = False
-    """For "full", whether the worker could evict a key if it were asked again with
-    ``may_evict``."""
+    """For the code "full", whether the worker could make room by ending another key."""
 
 
 STOPPING = Refusal("busy", "the worker is stopping")

@@ -54,7 +54,7 @@ CLOSED = Refusal("failed", "the worker is stopping")
 
 
 class RingOwners:
-    """The :class:`Owners` of a ``RingRouter``.  It runs a ring's worker, and gets its callbacks."""
+    """Finds each key's owner for a ``RingRouter``, and runs this process's worker of the ring."""
 
     kind = "ring"
     _forwarding: Forwarding
@@ -89,9 +89,8 @@ class RingOwners:
         self._membership: Membership | None = None
         self._keys: VnodeKeys | None = None
         """The keys that this worker serves, or None until it has joined the ring."""
-        self._secret = b""
-        """The ring's secret.  It is kept so that a worker can still forward after leaving the
-        ring."""
+        self._secret = b""  # kept to forward even after leaving the ring
+        """The secret with which the ring's workers authenticate each other."""
         self._leases: dict[int, str] = {}
         """The name of each running worker, by its lease."""
         self._is_opened = False
@@ -127,7 +126,7 @@ class RingOwners:
     # -- joining -----------------------------------------------------------------------------------
 
     async def start(self, forwarding: Forwarding) -> None:
-        """Join the ring, and raise if it refuses.  During an outage, go on in the background."""
+        """Join the ring, or raise if that is refused.  In an outage, retry in the background."""
         self._forwarding = forwarding
         self._follower = RingFollower.of(self._context, self._ring)
         self._follower.observers.append(self._observe)

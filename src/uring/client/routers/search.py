@@ -17,15 +17,15 @@ from uring.core.recipes.routers import KEYS_MAX
 from uring.utils.backoff import backoff_delay
 
 REMEMBERED_MAX = 20_000
-"""The least size of an entry's LRU cache of owners.  It grows to twice the sum of all workers'
-``max_keys``.  A key that has dropped out only costs its next request another lookup."""
+"""How many keys' owners an entry caches, unless twice the sum of all workers' ``max_keys`` is more.
+A key that has dropped out only costs its next request another lookup."""
 PAUSE_SECONDS = 0.02
 PAUSE_SECONDS_MAX = 0.5
 ALL_STOPPING_SECONDS = 2.0
 """How long a request waits if all workers are stopping.  This is short, because the request keeps
 its server from exiting, and a supervisor may start the next server only then."""
 _EXTRA_ATTEMPTS = 4
-"""How many redirects one search for an owner may follow, beyond one attempt for each worker."""
+"""How many more attempts than there are workers one search for a key's owner may make."""
 
 
 def rendezvous_score(key: bytes, lease: int) -> bytes:
@@ -63,7 +63,7 @@ class Search:
         return bool(workers) and all(it.is_stopping and not it.is_draining for it in workers)
 
     async def _round(self, key: str, attempt: Attempt, deadline: float) -> Refusal | None:
-        """Ask each worker at most once to claim the key.  Return None if one has accepted."""
+        """Offer a request to one worker after another.  Return None once one has taken it."""
         membership = self._membership
         workers = membership.workers
         refusals: dict[int, Refusal] = {}
@@ -91,7 +91,10 @@ class Search:
     async def _ask_to_evict(
         self, key: str, attempt: Attempt, refusals: dict[int, Refusal], last: Refusal
     ) -> Refusal | None:
-        """All workers are full.  Ask those that can make room, until one does."""
+        """Offer a request again to the full workers, now letting them end another key for it.
+
+        ``refusals`` has their earlier answers, by lease.  Return ``last`` if all of them stay full.
+        """
         for lease, earlier in refusals.items():
             if earlier.can_evict and lease in self._membership.workers:
                 refusal = await self._offer(key, lease, attempt, True, may_evict=True)

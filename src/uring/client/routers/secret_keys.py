@@ -7,9 +7,9 @@ from uring.core.recipes.routers import digest_of
 
 
 class SecretKey(str):
-    """A key whose string value is only its digest, so that storing or logging it reveals nothing.
+    """A key that is a credential.  Its string value is only a digest, which is safe to log.
 
-    Only the application, a ring's hash and the connection to the owner need :func:`reveal`.
+    :func:`reveal` returns the real key, for the application, for hashing and for forwarding.
     """
 
     plain: str

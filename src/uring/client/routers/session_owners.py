@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 HERE = ""
-"""The key for a request without a session.  Its session starts in the entry, if possible."""
+"""The placeholder key of a request that has no session yet, which the entry tries to serve."""
 SILENT_SECONDS = 60.0
 """How long a worker stays registered in the cluster while its event loop is blocked."""
 NOT_REACHED = Refusal("unavailable", "the session's worker cannot be reached")
@@ -47,7 +47,7 @@ class _NoLease:
 
 
 class SessionOwners(MemberOwners):
-    """The :class:`Owners` of a ``SessionRouter``."""
+    """Finds the process that has a session for a ``SessionRouter``, or starts a new session."""
 
     _processes: KnownProcesses
 
@@ -60,7 +60,7 @@ class SessionOwners(MemberOwners):
         self.stopping = Stopping(self.table, is_only_owner=True, listeners=endings.SOCKETS)
         self.patience = ttl + SILENT_SECONDS
         self.on_restart: Callable[[str], None] = lambda key: None
-        """Called with a session that starts again here, because its process is gone."""
+        """Called with a session's key when this worker replaces the session's dead process."""
         self._runtime = context.runtime
         self._sessions = LiveKey(self.table.shared, self.tag)
 
@@ -103,7 +103,7 @@ class SessionOwners(MemberOwners):
         sessions.idle_since = -math.inf
 
     async def _wait_until_listed(self) -> None:
-        """Wait until this worker is registered, or others would think that its tag is gone."""
+        """Wait until this worker is registered, so that others do not take it for dead."""
         membership = self._membership
         wait = partial(membership.changed.until, lambda: membership.held or membership.obstacle)
         await wait(CONTACT_SECONDS)

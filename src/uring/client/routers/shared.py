@@ -12,12 +12,12 @@ from uring.client.routers.stop_log import StopLog
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-FAILURES_TOLERATED = 2
-"""How many failed lifespans ``uring doctor`` ignores, as any client can ask for an invalid key."""
+FAILURES_TOLERATED = 2  # any client can ask for an invalid key
+"""How many lifespans can fail before a worker reports a problem to ``uring doctor``."""
 
 
 class Shared:
-    """A worker's options, the deadlines of its stop, its file budget and its problem reports."""
+    """What all of a worker's keys share, such as its options and the deadlines of its stop."""
 
     def __init__(self, context: Context, subject: str, options: KeyOptions) -> None:
         self.runtime = context.runtime

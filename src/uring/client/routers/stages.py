@@ -8,20 +8,19 @@ from enum import Enum, auto
 
 class Stage(Enum):
     CLAIMING = auto()
-    """The worker is asking for the key or for its vnode.  The key has no token yet."""
+    """The key's first stage: the worker is trying to become its owner."""
     STARTING = auto()
-    """The worker owns the key, and its lifespan is starting.  The lifespan can already spawn
-    tasks."""
+    """The worker owns the key, and is entering its lifespan, which can already spawn tasks."""
     LIVE = auto()
-    """Only this stage admits calls.  A stop or a move can close the key, and reopen it."""
+    """The key's lifespan has started, and the key admits calls unless it is closed."""
     ENDING = auto()
     """The remaining uses have been interrupted, and the lifespan exits after them."""
     RELEASING = auto()
-    """The lifespan has exited, and the key is no longer held.  Its record is being deleted."""
+    """The key's lifespan has exited, and the worker is giving up its ownership in the cluster."""
     LINGERING = auto()
     """A ``RingRouter``'s key has ended, but keeps its vnode here until abandoned uses return."""
     DONE = auto()
-    """The key has left its worker's table, so it can start again."""
+    """The ownership is over, or has never begun.  A new request can start the key again."""
 
 
 ACTIVE = (Stage.STARTING, Stage.LIVE)

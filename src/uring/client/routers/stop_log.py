@@ -13,8 +13,7 @@ from uring.client.routers.uses import UseKind
 from uring.utils.runtime.base import Runtime
 
 MARGIN_SECONDS = 10.0
-"""The time that a stop needs beyond ``shutdown_timeout``, to cancel calls and exit the
-lifespans."""
+"""The time that a stop needs after ``shutdown_timeout``, to cancel calls and exit lifespans."""
 
 _NOUNS: dict[UseKind, str] = {
     "read": "request",
@@ -29,12 +28,11 @@ _NOUNS: dict[UseKind, str] = {
 
 
 class StopLog:
-    """Counts the calls that a stop interrupts and the lifespans that exit, after :meth:`begin`."""
+    """Counts the calls that a worker's stop interrupts and the keys that it saves, for the log."""
 
     def __init__(self, runtime: Runtime, subject: str, shutdown_timeout: float) -> None:
         self.drain = 0.0
-        """The seconds of the option ``drain``, which add to the time that a supervisor must
-        allow."""
+        """The longest that the worker drains before its stop, in seconds."""
         self._runtime = runtime
         self._subject = subject
         self._timeout = shutdown_timeout
@@ -42,7 +40,7 @@ class StopLog:
         self._has_waited = False
         self._drained_for: float | None = None
         self._cut: dict[Hashable, UseKind] = {}
-        """The kind of each interrupted call.  It counts once, even if it is interrupted twice."""
+        """The calls that the stop has interrupted, each with its kind."""
         self._is_overdue = False
         self._open_lifespans = 0
         self._saved = 0
@@ -78,7 +76,7 @@ class StopLog:
         return not self._has_waited and self._runtime.seconds() >= self._began + LASTING_SECONDS
 
     def announce_wait(self, running: Iterable[UseKind]) -> None:
-        """Log how long the stop may take, if there are running uses or lifespans to wait for."""
+        """Log what the stop is waiting for and how long that may take, if there is anything."""
         nouns = [_NOUNS[kind] for kind in running] or ["lifespan"] * self._open_lifespans
         if nouns:
             self._has_waited = True

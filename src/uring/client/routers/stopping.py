@@ -1,4 +1,4 @@
-"""Ends the keys of a worker that stops, as ``endings.py`` prescribes."""
+"""Ends the keys of a stopping worker, and interrupts the uses that do not finish in time."""
 
 import math
 from collections.abc import Collection
@@ -35,8 +35,7 @@ class Stopping:
         self._listeners = listeners or (endings.LISTENERS if is_only_owner else endings.SOCKETS)
         self._waits_for_server = is_only_owner
         self._has_lasting_uses = False
-        """With ``is_only_owner``, whether a task or a slow call delays the stop.  If so, event
-        streams need not be cut yet."""
+        """Whether a task or a slow call delays the stop anyway, so event streams can stay open."""
         self._abandoned_at = math.inf
         self._timer: Cancellable | None = None
 
@@ -53,7 +52,7 @@ class Stopping:
         return now >= (stop.abandon_at if has_exited else stop.give_up_at(self._abandoned_at))
 
     def holds_up_server(self, kind: UseKind) -> bool:
-        """Return whether to cut this kind of call, as it would keep the server from exiting."""
+        """Return whether a stop must disconnect this kind of call now, so the server can exit."""
         return kind == "socket" or (kind in self._listeners and not self._has_lasting_uses)
 
     def begin(self, interrupt_at: float) -> None:

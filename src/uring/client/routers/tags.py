@@ -26,5 +26,5 @@ def tag_of(key: str) -> str:
 
 
 def number_of(tag: str) -> int:
-    """Return a tag as a number, which names its process where other routers use a lease's ID."""
+    """Return a tag as a number, to identify a process in fields that otherwise hold a lease."""
     return int(tag, 16)

@@ -5,7 +5,8 @@ from abc import ABC, abstractmethod
 from typing import Literal
 
 UseKind = Literal["read", "request", "upload", "download", "events", "socket", "background", "task"]
-"""
+"""What a use of a key is doing at the moment:
+
 read
     A GET or HEAD request, or a socket's handshake, that has not been answered.
 request
@@ -26,19 +27,19 @@ task
 
 
 class Use(ABC):
-    """A call or a task.  It keeps its key live from its admission until :meth:`LiveKey.leave`."""
+    """Something that keeps a key live while it runs: a request, a WebSocket or a spawned task."""
 
     began = 0.0
     interrupted_at = math.inf
     has_noticed_disconnect = False
     """Whether the application knows that its client is gone, and so is probably cleaning up."""
     may_evict = False
-    """Whether another key may end for this call's key, because every worker is full."""
+    """Whether a full worker may end another key to make room for this call's key."""
 
     @property
     @abstractmethod
     def kind(self) -> UseKind:
-        """What the use is doing now.  It changes as a call proceeds, without any notification."""
+        """What the use is doing now, such as "upload" or "socket".  It changes over time."""
 
     @property
     def waiting_since(self) -> float:
@@ -47,7 +48,7 @@ class Use(ABC):
 
     @abstractmethod
     def is_in_thread(self) -> bool:
-        """Return whether the use is waiting for a thread.  This can be slow."""
+        """Return whether the use is waiting for code that runs in a thread.  This can be slow."""
 
     @abstractmethod
     def interrupt(self) -> None:
@@ -55,4 +56,4 @@ class Use(ABC):
 
     @abstractmethod
     def cancel(self) -> None:
-        """Cancel an interrupted use."""
+        """Cancel the task of a use that has kept running after it was interrupted."""

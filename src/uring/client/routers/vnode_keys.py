@@ -1,4 +1,4 @@
-"""Runs a ``RingRouter``'s keys.  Each holds a ``serving`` block, which keeps its vnode here."""
+"""Runs a ``RingRouter``'s keys, and keeps each key's vnode in this worker until the key ends."""
 
 from operator import attrgetter
 
@@ -26,7 +26,7 @@ def keys_of(gates: Gates, vnode: int) -> list[LiveKey]:
 
 
 class _Hold:
-    """Presents the worker's ownership of a vnode as the lease that :meth:`LiveKey.serve` needs."""
+    """Makes the ownership of a vnode look like a lease, which expires if the vnode is lost."""
 
     def __init__(self, ownership: Ownership) -> None:
         self._ownership = ownership
@@ -53,7 +53,10 @@ class VnodeKeys:
             live.lose()
 
     async def operate(self, live: LiveKey, deadline: float) -> Refusal | None:
-        """Wait for the key's vnode, and keep it here while the key is live, or else refuse."""
+        """Wait until this worker serves the key's vnode, and run the key until it ends.
+
+        Return a refusal instead if the key cannot start here by ``deadline``.
+        """
         try:
             return await self._serve(live, deadline)
         finally:
@@ -95,7 +98,7 @@ class VnodeKeys:
         return None
 
     async def _make_room(self, live: LiveKey, deadline: float) -> bool:
-        """Evict a key, or wait for one that is ending.  Return False if all keys stay in use."""
+        """Evict a key for ``live``, or wait for one to end.  Return False if all stay in use."""
         if await self._capacity.make_room(live, deadline):
             return True
         left = deadline - self._seconds()

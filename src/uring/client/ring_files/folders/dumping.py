@@ -37,7 +37,7 @@ _PAUSE_FACTOR = 20
 
 
 class _Throttled:
-    """Skips calls of a function, so that it takes only a small share of the time."""
+    """Wraps a function, and skips calls so that it uses only a small share of the time."""
 
     def __init__(self, function: Callable[[], object], due_at: float = -math.inf) -> None:
         self._function = function

@@ -117,7 +117,7 @@ def _remove_entries(entries: dict[str, os.stat_result]) -> None:
 # -- noticing writes -------------------------------------------------------------------------------
 
 TICK_SECONDS = 0.02
-"""Two changes within this time can get the same timestamp."""
+"""The assumed resolution of file timestamps: two writes within this time can get the same one."""
 _SECOND_NS = 10**9
 MAPS = "/proc/self/maps"
 _SHARED_WRITABLE = re.compile(rb"w[-x]s \w+ \w+:\w+ \d+ +(.*)")
@@ -131,7 +131,8 @@ def version_of(status: os.stat_result) -> tuple[int, ...]:
 def find_change(
     before: dict[str, os.stat_result], after: dict[str, os.stat_result]
 ) -> tuple[str, str] | None:
-    """Return a changed path and "appeared", "vanished" or "changed", or None.  Files go first."""
+    """Return a path that differs between two listings, and a verb for how, or None."""
+    # Files are preferred to the folders that contain them.
     if appeared := after.keys() - before.keys():
         return max(appeared), "appeared"
     for path, status in reversed(before.items()):
@@ -153,7 +154,7 @@ def wait_for_next_tick(statuses: Iterable[os.stat_result]) -> None:
 
 
 class Snapshot:
-    """The status of everything in a folder, for noticing changes.  The checks raise FilesInUse."""
+    """The status of everything in a folder at one moment, to notice later changes."""
 
     def __init__(self, folder: str) -> None:
         self.folder = folder
@@ -228,7 +229,6 @@ def _opened(files: Mapping[str, os.stat_result]) -> Iterator[str]:
 
 
 def _mapped(files: Mapping[str, os.stat_result]) -> Iterator[str]:
-    """Yield the ``files`` that are mapped for writing, even if their descriptor was closed."""
     return (path for path in mapped_paths() if path in files)
 
 
@@ -253,7 +253,6 @@ def used_bytes(status: os.stat_result) -> int:
 
 
 def is_dense(status: os.stat_result) -> bool:
-    """Return whether a file uses disk space for all of its length."""
     return used_bytes(status) >= status.st_size
 
 

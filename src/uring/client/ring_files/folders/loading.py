@@ -120,7 +120,7 @@ class Loader:
 
 
 def _checked_header(piece: bytes, parts: list[Part]) -> Header:
-    """Return a piece's header.  Raises DamagedCopy if it is unsafe to write or to trust."""
+    """Return a received piece's header.  Raises DamagedCopy if the piece is malformed."""
     first = parts[0]
     for part in parts:
         if len(part.data) >= len(piece):  # reading such a view could crash the process
@@ -154,11 +154,11 @@ class Staging:
     def __init__(self, root: str, vnode: int) -> None:
         self._folder = os.path.join(root, f"{INCOMING_PREFIX}{vnode}")
         self._index = os.path.join(self._folder, "index")
-        """A file that lists the mode and real name of each file or subfolder that has arrived."""
+        """The path of a file that lists the mode and name of everything that has arrived."""
         self._manifest = os.path.join(self._folder, "manifest")
-        """A file that lists the mode and name of each file or subfolder that the sender has."""
+        """The path of a file that lists the mode and name of everything that the sender has."""
         self._pages = Path(self._folder, "pages")
-        """A file whose length counts the pages of checksums verified since the last write."""
+        """The path of a file that grows by one byte for each verified batch of checksums."""
 
     def begin(self) -> None:
         self.remove()
@@ -176,7 +176,7 @@ class Staging:
         writer.write_files([self._path_of(part.path) for part in parts])
 
     def verify_page(self, page: Page) -> None:
-        """Verify the files against the sender's next page of checksums.  Raises DamagedCopy."""
+        """Verify the received files against a batch of checksums.  Raises DamagedCopy."""
         for check in page.checks:
             if not stat.S_ISDIR(check.mode):
                 verify_file(self._path_of(check.path), check)
@@ -196,7 +196,7 @@ class Staging:
             raise damaged(min(unknown)[0], "is not in the sender's manifest")
 
     def publish(self, folder: str, entries: int, folder_mode: int | None = None) -> None:
-        """Give all files their real names in ``folder``, and return once that is durable."""
+        """Move the received files, ``entries`` in all, into the vnode's ``folder``, durably."""
         modes = _read_modes(self._index)
         if len(modes) != entries:
             raise ValueError(INCOMPLETE)
@@ -267,13 +267,13 @@ _MISPLACED = (errno.ENOENT, errno.EINVAL, errno.EFBIG)
 
 
 def create_subfolder(path: str, mode: int) -> None:
-    """Create a folder that its owner can fill.  :func:`finish_subfolders` sets its real mode."""
+    """Create a folder with ``mode``, but writable for its owner, so that it can be filled."""
     os.makedirs(path, mode & 0o777 | stat.S_IRWXU, exist_ok=True)
     _set_folder_mode(path, mode | stat.S_IRWXU)  # an earlier attempt may have made it read-only
 
 
 def finish_subfolders(modes: Mapping[str, int]) -> None:
-    """Give filled folders their modes, deepest first.  The caller must sync them."""
+    """Set the final permissions of folders, by path, once they are filled.  It does not sync."""
     for path in sorted(modes, reverse=True):
         with suppress(FileNotFoundError):  # Litestream may have removed its metadata
             _set_folder_mode(path, modes[path] | stat.S_IRUSR | stat.S_IXUSR)

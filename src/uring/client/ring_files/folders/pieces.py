@@ -29,7 +29,7 @@ type _Count = Annotated[int, msgspec.Meta(ge=0)]
 
 
 class Check(msgspec.Struct, array_like=True, gc=False):
-    """What the receiver verifies: that a subfolder exists, or what a range of a file contains."""
+    """One item that a move's receiver verifies: a subfolder, or the checksum of a file's range."""
 
     path: bytes
     mode: int
@@ -61,8 +61,8 @@ class Part(msgspec.Struct, array_like=True):
     mode: int
     modified_ns: int
     offset: _Count = 0
-    data: memoryview = memoryview(b"")
-    """The range's content.  Unlike bytes, a view is decoded without a copy."""
+    data: memoryview = memoryview(b"")  # unlike bytes, a view is decoded without a copy
+    """The bytes of the file that this part carries."""
     is_last: bool = True
     header: Header | None = None
 
@@ -97,7 +97,7 @@ def add_manifest(header: Header, parts: list[Part], pages: list[list[Check]]) ->
 
 
 def remove_padding(parts: list[Part], page: Page | None) -> list[Part]:
-    """Undo the padding: a piece with only checksums repeats a file's last byte, to have a part."""
+    """Return a piece's parts, without the dummy part that a piece of only checksums carries."""
     if page is None:
         return parts
     return [] if page.number else [*parts[:-1], msgspec.structs.replace(parts[-1], is_last=True)]
@@ -135,9 +135,9 @@ CHECKS_MAX = 200
 ZEROS_BYTES_MAX = 16 << 20
 """How much of a hole the receiver reads to verify it, if its file system cannot find holes."""
 _ZEROS_SPEEDUP = 16
-"""Roughly how many times faster a hole is read than data, to estimate the time to verify it."""
+"""Roughly how many times faster a sparse file's hole is verified than the same amount of data."""
 _READ_BYTES = 256 << 10
-"""The size of each read, which is small enough to stay in the CPU's cache for its checksum."""
+"""How many bytes are read at a time for a checksum.  So few stay in the CPU's cache."""
 
 
 def damaged(name: bytes, fault: str) -> DamagedCopy:

@@ -45,7 +45,7 @@ class Restored(Stored, frozen=True):
     activity: str | None = None
     """A hash of the backup's progress records, which shows if any has changed since the restore."""
     size: int = 0
-    """The size of the ring that the files are divided for.  0 if that was not recorded."""
+    """The ring's number of vnodes when the restored files were backed up, or 0 if unknown."""
     vnodes: tuple[int, ...] = ()
     """The restored vnodes, including the empty ones, which have no folder."""
 
@@ -65,7 +65,8 @@ _SEQUENCE_NAME = re.compile(r"backup-sequence-.*\.json(\.tmp)?")
 
 
 def sequence_path(root: str, backup_id: str) -> str:
-    """Return the path of a sequence number's file.  It is not hidden, so ``cp *`` includes it."""
+    """Return the path of the root's file that holds the worker's sequence number for a backup."""
+    # It is not hidden, so that ``cp *`` includes it.
     return os.path.join(root, f"backup-sequence-{quote(backup_id, safe='')}.json")
 
 
@@ -85,7 +86,7 @@ class _Record(Stored, frozen=True):
     size: int = 0
     """The ring's number of vnodes, or 0 until the worker has joined a ring with ``hold=True``."""
     instance: str = ""
-    """The ID of the directory with which the worker last joined.  Any other one is refused."""
+    """The ID of the worker's directory that belongs with this root.  Any other is refused."""
 
 
 class Root:
@@ -96,8 +97,8 @@ class Root:
         self._record = os.path.join(path, RECORD_NAME)
         self._link: StorageLink | None = None
         self._possible_links: list[StorageLink] = []
-        """The workers whose storage wraps another, and so may use this root.  They were running
-        when the root was last seen to exist."""
+        """The running workers that may be using this root through a wrapper around its storage.  If
+        the root vanishes while they all still run, it counts as lost, and is not created again."""
 
     def folder(self, vnode: int) -> str:
         return os.path.join(self.path, str(check_number("vnode", vnode, 0, SIZE_MAX - 1)))
@@ -122,7 +123,7 @@ class Root:
         sync_directory(self.path)
 
     def check(self) -> None:
-        """Raise StorageRefused if the root was lost, or has a backup but its storage is wrapped."""
+        """Raise StorageRefused if the root is lost, or if a wrapper would disable its backup."""
         if self._link is None:
             self._check_without_record()
         elif self._link.is_open:
@@ -263,7 +264,7 @@ class Root:
 
     @contextmanager
     def _staging(self, record: _Record) -> Iterator[str]:
-        """Yield a temporary file with the record for the block to rename.  Then sync the root."""
+        """Write ``record`` to a temporary file, and yield its path for the caller to rename."""
         descriptor, temporary = tempfile.mkstemp(dir=self.path)
         try:
             with open(descriptor, "w", encoding="utf-8") as file:
@@ -297,11 +298,11 @@ _GONE = (errno.ENOENT, errno.ENOTDIR, errno.ESTALE)
 
 
 class OpenRoot:
-    """Holds the root open, to notice if its path leads to another folder.  All methods block.
+    """Keeps the root open, to notice if it is replaced or deleted.  All methods block.
 
-    :param record: The path of the root's ``worker.json``.  Without it, the root counts as lost.
-    :param alias: The root's path with its symbolic links unresolved.  A deployment may point a link
-        at another root, so that is a replacement only if it has the same ``worker.json``.
+    :param record: The path of the root's ``worker.json``.  If that vanishes, the root is lost.
+    :param alias: The root's path as configured, with its symbolic links unresolved.  If it comes to
+        lead to another folder with an equal ``worker.json``, that is a replacement too.
     """
 
     def __init__(self, record: str, alias: str, binding: Binding) -> None:

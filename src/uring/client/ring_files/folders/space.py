@@ -9,7 +9,7 @@ from uring.client.ring_files.folders.files import used_bytes
 from uring.utils.system.free_space import megabytes, spare_bytes, spare_inodes
 
 _reservations: WeakValueDictionary[int, Reservation] = WeakValueDictionary()
-"""The reservations of all storages in this process, because they can share a disk."""
+"""The disk space that is promised to incoming vnodes, for all storages in this process."""
 _caches: set[str] = set()
 
 

@@ -88,7 +88,7 @@ class FolderStorage:
         self.__dumper = Dumper()
         self.__loader = Loader(self.__root, self.path)
         self.__synced: dict[str, Path] = {}
-        """The vnodes' folders whose creation was synced.  Others may not survive a power cut."""
+        """The vnodes' folders that are known to be durable, and so need no further sync."""
 
     def path(self, vnode: int) -> Path:
         """Return the folder of ``vnode``, and create it if necessary."""

@@ -92,7 +92,11 @@ class Swap:
         token: int = 0,
         check_unlocked: Callable[[Sequence[str]], None] = lambda files: None,
     ) -> SetAside:
-        """Plan the swap, and return what it will set aside.  Raises LoadRefused or FilesInUse."""
+        """Commit to replacing a vnode's selected files, and return what will be set aside.
+
+        With ``keeps_sets``, refuse to separate related files.  ``token`` identifies a retry of the
+        same order.  Raises LoadRefused or FilesInUse, or whatever ``check_unlocked`` raises.
+        """
         if not has_folder(str(self._live)):
             self.new_files.rename(self._live)
             return SetAside()
@@ -118,7 +122,7 @@ class Swap:
         )
 
     def _find_set_aside(self, tag: str) -> SetAside | None:
-        """Return the files that the same order has set aside before a crash, if any."""
+        """Return the files that an earlier attempt at the order ``tag`` has set aside, or None."""
         folders = (self._root / REPLACED_NAME).glob(f"{self._live.name}-*Z-{tag}??")
         if (folder := min(folders, default=None)) is None:
             return None
@@ -194,7 +198,6 @@ def _refusal(error: OSError) -> LoadRefused:
 
 
 def _remove_if_empty(folder: Path) -> None:
-    """Remove a set-aside folder that has no files, so that no operator has to inspect it."""
     with suppress(OSError):
         if not has_files(str(folder)):
             remove_folder(str(folder))
@@ -222,7 +225,7 @@ def _merge(source: Path, target: Path) -> None:
 
 
 def _move(source: Path, target: Path) -> None:
-    """Rename a path, after making the folders writable that the rename needs to change."""
+    """Rename a file or folder, after making any read-only folder that is involved writable."""
     for path in source.parent, source, target.parent:
         mode = path.lstat().st_mode
         if stat.S_ISDIR(mode) and not may(path, os.W_OK):
@@ -364,7 +367,8 @@ def _check_changeable(live: _Listing, path: str, device: int) -> None:
 
 
 def _is_immutable(path: Path, status: os.stat_result) -> bool:
-    """Return whether a flag forbids changes.  ``os.access`` misses some, such as append-only."""
+    """Return whether a file system flag, such as immutable or append-only, protects a path."""
+    # ``os.access`` misses some of them.
     try:
         os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns))
     except OSError as error:
@@ -387,7 +391,7 @@ def _check_closed(live: _Listing, files: list[str]) -> None:
 def _final_modes(
     live: _Listing, new: _Listing, selection: Selection, staying: set[str], changed: set[str]
 ) -> dict[str, int]:
-    """Return the modes to set after a swap, for folders that are read-only or from the backup."""
+    """Return the permissions that folders must get after a swap, by path."""
     modes = live.read_only_modes(changed) | new.read_only_modes(new.tree.folders - staying)
     for path in new.tree.folders & staying:
         mode = live.mode_of(path) & ~0o777 | new.mode_of(path) & 0o777

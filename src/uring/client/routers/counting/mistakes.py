@@ -16,11 +16,11 @@ KEYLESS_REQUESTS = 50
 KEYLESS_PATHS = 10
 COOKIELESS_FAILURES = 10
 COOKIELESS_SECONDS = 300.0
-"""How long the notice about missing cookies stays after the last such request has failed."""
+"""How long a worker keeps warning that clients omit its cookie, after the last has failed."""
 
 
 class Notices:
-    """A worker's current notices.  Each is logged once per code location or worker at fault."""
+    """A worker's current hints at mistakes in its setup, which it logs and reports."""
 
     def __init__(self, log: Log, subject: str) -> None:
         self.current: dict[NoticeKind, Notice] = {}
@@ -29,10 +29,11 @@ class Notices:
         self._logged: set[tuple[NoticeKind, str]] = set()
 
     def add(self, kind: NoticeKind, text: str, detail: str = "", culprit: str = "") -> None:
-        """Add or replace a notice.  ``detail`` goes only to the log, not into the report.
+        """Log a hint at a mistake in the setup, and put its ``text`` in the worker's report.
 
-        :param culprit: The code or the worker at fault.  Each new value is logged and remembered,
-            so it must not come from a request.
+        :param detail: Further text, only for the log.
+        :param culprit: The code or the worker at fault.  A hint is logged once for each value, and
+            the values are remembered, so they must not come from a request.
         """
         self.current[kind] = Notice(kind, text)
         if (kind, culprit) not in self._logged:
@@ -49,7 +50,7 @@ class PatternCheck:
 
     def __init__(self, notices: Notices) -> None:
         self.has_had_key = False
-        """Whether this worker has seen a key, or knows that another one has."""
+        """Whether any worker is known to have had a request with a key."""
         self._notices = notices
         self._successes = 0
         self._paths: set[int] = set()
@@ -76,7 +77,7 @@ class PatternCheck:
         self._notices.remove("pattern")
 
     def confirm(self) -> None:
-        """Add the notice about ``key=``.  The caller has checked that no worker has seen a key."""
+        """Warn that the option ``key=`` matches no request.  Call it if no worker has had a key."""
         if self.is_suspicious:
             self._notices.add(
                 "pattern",
@@ -97,7 +98,7 @@ class CookieCheck:
         self._failed_at = -math.inf
 
     def note_cookieless(self, status: int) -> None:
-        """Take note of the response to a POST or a socket without the cookie."""
+        """Count a POST or a socket that lacked the session's cookie, if it has failed."""
         is_denied = status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
         if status >= HTTPStatus.BAD_REQUEST and not is_denied:
             self._failures += 1

@@ -19,7 +19,7 @@ TICK_SECONDS = 0.1
 REVIEW_SECONDS = 0.5
 BLOCKED_SECONDS = 5.0
 NOTABLE_STALL_SECONDS = 1.0
-"""The shortest stall of the event loop that causes a new report.  Shorter ones are too common."""
+"""How long the event loop must be blocked for that alone to update the worker's report."""
 
 
 class Monitor:
@@ -42,12 +42,11 @@ class Monitor:
         self._notable_stalls = 0
         self._ticked_at = runtime.seconds()
         self._blocker = ""
-        """The function, file and line that have blocked the loop since ``_ticked_at``, if known."""
+        """The function, file and line that are blocking the event loop now, or ""."""
         self._samples: deque[tuple[float, dict[Route, int]]] = deque()
-        """The counts of requests over the last REPORT_SECONDS, for their rates."""
+        """Recent (time, request counts) pairs, from which the request rates are computed."""
         self._report = RoutingReport(0)
         self._reported: object = None
-        """The figures in the last report.  A new report is built only when they change."""
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -139,7 +138,6 @@ class Monitor:
             await self._runtime.sleep(REVIEW_SECONDS)
 
     def _current_report(self) -> RoutingReport:
-        """Return the worker's report, which is rebuilt only when a count or a notice changes."""
         traffic = self.traffic
         traffic.recent.advance(self._runtime.seconds())
         requests = dict(traffic.requests)
@@ -166,7 +164,7 @@ class Monitor:
         return self._report
 
     def _sample(self, requests: dict[Route, int]) -> dict[str, float]:
-        """Remember the current counts, and return the requests per second."""
+        """Record the total request counts, and return the recent rates, per second."""
         now = self._runtime.seconds()
         samples = self._samples
         samples.append((now, requests))

@@ -15,8 +15,8 @@ from uring.core.recipes.worker_reports import (
 PERIOD_SECONDS = 10.0
 KEYS_MAX = 512
 KEYS_KEPT = 64
-"""Clients can invent any number of keys.  So once a period has counted KEYS_MAX keys, it keeps only
-this many of the top ones.  A key with a noticeable share of the requests is always among those."""
+"""How many of the busiest and of the slowest keys the statistics keep when they are trimmed.
+Clients can invent any number of keys, so the statistics cannot keep them all."""
 
 
 @define
@@ -32,21 +32,21 @@ class _Period:
 
 
 class Recent:
-    """The last minute's figures.  For speed, requests only append to ``calls`` and ``waits``."""
+    """The last minute's statistics: the busiest keys, the slowest keys and the longest stall."""
 
     def __init__(self, now: float) -> None:
-        self.calls: list[str] = []
+        self.calls: list[str] = []  # for speed, a request only appends to this or to ``waits``
         """The key of each request that this worker has run as the owner.  Only the owner sees all
         of a key's requests, so only it can tell that the key is busy."""
         self.waits: list[tuple[str, float]] = []
         """The key of each request that this worker has received as the entry, and the seconds until
         its response.  The entry also sees the requests that never reach an owner."""
         self.call_count = 0
-        """The number of calls counted so far.  If it is unchanged, no key has become busier."""
+        """How many requests this worker has run as their key's owner."""
         self._periods = deque([_Period(now)])
 
     def advance(self, now: float) -> None:
-        """Count the new calls and waits, and drop old figures.  Call it several times a second."""
+        """Add the latest requests to the statistics, and drop old ones.  Call it often."""
         self._collect()
         periods = self._periods
         if now >= periods[-1].began + PERIOD_SECONDS:
@@ -85,7 +85,8 @@ class Recent:
 
 
 def _shortened[N: (int, float)](ranking: list[tuple[str, N]]) -> tuple[tuple[str, N], ...]:
-    """Truncate the keys, and make them plain strings, which msgspec needs for a ``SecretKey``."""
+    """Return (key, figure) pairs for a report, with the long keys truncated."""
+    # msgspec cannot encode a ``SecretKey``, so this also makes the keys plain strings.
     return tuple(
         (str(key) if len(key) <= KEY_LENGTH else key[: KEY_LENGTH - 1] + "…", figure)
         for key, figure in ranking

@@ -9,7 +9,7 @@ SESSIONS_REMEMBERED = 1000
 
 
 class Traffic:
-    """The figures of one worker, since its start."""
+    """A worker's counts of requests and of lost sessions, since its start."""
 
     def __init__(self, seconds: Callable[[], float]) -> None:
         self.seconds = seconds
@@ -28,11 +28,9 @@ class Traffic:
 
 
 class Tally:
-    """Counts one request as soon as its response begins, or when it ends without one.
+    """Adds one request to the worker's statistics, once its response begins or it fails.
 
-    Any earlier, it could still fail with a 502. And a stream's end could be days later.
-
-    :param key: The key under which its waiting time is recorded, or None for a session.
+    :param key: The key under which its response time is recorded, or None for a session.
     """
 
     __slots__ = ("_key", "_traffic", "began", "is_counted", "local_route", "on_status", "route")
@@ -40,9 +38,9 @@ class Tally:
     def __init__(self, traffic: Traffic, key: str | None) -> None:
         self.began = traffic.seconds()
         self.route: Route = "failed"
-        """The route under which the request will be counted.  It stays "failed" if never routed."""
+        """The category, such as "local" or "forwarded", under which the request is counted."""
         self.local_route: Route = "local"
-        """The value for :attr:`route` if the request turns out to run in this worker."""
+        """The category under which the request is counted if it runs in this worker."""
         self.on_status: Callable[[int], None] | None = None
         """Called with the status of the application's response."""
         self.is_counted = False
@@ -50,6 +48,7 @@ class Tally:
         self._key = key
 
     def count(self, status: int | None = None) -> None:
+        # Before its response, a request could still fail.  And a stream can end days later.
         if self.is_counted:
             return
         self.is_counted = True

@@ -72,7 +72,7 @@ from uring.client.ring_files.folders.files import (
 
 
 class Capture:
-    """One pass: first the set, then each database, and then each independent file."""
+    """Runs one pass: copies a vnode's changed files, and returns the manifest that lists them."""
 
     def __init__(
         self,
@@ -93,8 +93,7 @@ class Capture:
         self._adopted_at = adopted_at
         is_same_owner = previous is not None and _continues(previous, request)
         self.replaces_other_disk = False
-        """Whether the previous manifest has the same worker and token, but came from another
-        disk."""
+        """Whether the vnode's previous manifest has this worker's token, but another disk's ID."""
         if previous is not None and is_same_owner:
             self.replaces_other_disk = previous.adopted_at not in (0, adopted_at)
         self._is_same_tenure = is_same_owner and not self.replaces_other_disk
@@ -199,9 +198,9 @@ def status_text(status: os.stat_result) -> str:
 
 
 class Listing:
-    """Lists a vnode's set or its independent files, and tells databases from other files.
+    """One scan of a vnode's folder, which finds the files, folders and databases of ``group``.
 
-    A file is opened for that only if it differs from its entry in ``known``.
+    :param known: The previous entries.  An unchanged file is not opened to see if it is a database.
     """
 
     def __init__(
@@ -235,7 +234,6 @@ class Listing:
                 self.unreadable[name] = error
 
     def find_change(self, later: Listing) -> tuple[str, str] | None:
-        """Return one of ``files`` that differs in the ``later`` listing, and how, or None."""
         return find_change(self.files, later.files)
 
     def _add_content(self, prefix: str, folder: str) -> None:
@@ -298,7 +296,7 @@ def _read_start(path: str) -> bytes:
 # -- collecting the manifest's entries -------------------------------------------------------------
 
 SETTLED_SECONDS = 1.1
-"""Two changes within this time can get the same timestamp, so a newer status proves nothing."""
+"""How old a file's timestamp must be before any further write is sure to change it."""
 MAPPED = "the worker has mapped it for writing"
 
 
@@ -319,7 +317,7 @@ class Contents:
         self.entries: dict[str, Entry] = {}
         self.stale: dict[str, str] = {}
         self.kept: dict[str, Entry] = {}
-        """The previous manifest's entries that carry over, unless the file gets a new one."""
+        """The previous manifest's entries for files that this pass cannot copy or find."""
         self._folder = folder
         self._writer = writer
 
@@ -330,7 +328,7 @@ class Contents:
         return os.path.join(self._folder, path_of(name))
 
     def unchanged(self, name: str, status: os.stat_result, log: str = "") -> Entry | None:
-        """Return a file's previous entry if it is still valid and has all its chunks, or None."""
+        """Return a file's existing entry if the file need not be copied again, or else None."""
         entry = self.entries.get(name) or self.previous.get(name)
         if entry is None or (entry.status, entry.log) != (status_text(status), log):
             return None
@@ -354,7 +352,7 @@ class Contents:
 
     @contextmanager
     def isolating(self, name: str) -> Iterator[None]:
-        """If the block raises, mark the file as stale instead.  Only BackupError propagates."""
+        """Catch an error in copying the file ``name``, and mark the file as stale."""
         try:
             yield
         except BackupError:
@@ -365,7 +363,7 @@ class Contents:
                 self.kept[name] = self.previous[name]
 
     def finish(self) -> dict[str, Entry]:
-        """Return the new entries plus the kept ones, except where a file and a folder clash."""
+        """Return the new manifest's entries: the copied files, and those that are carried over."""
         entries = self.entries
         files = {name for name, entry in entries.items() if not entry.is_folder}
         folders = {parent for name in entries for parent in parents_of(name)}
@@ -384,7 +382,7 @@ class Contents:
 
 
 def _new_entry(copy: Copy, status: os.stat_result, seen_at: float) -> Entry:
-    """Return a copy's entry, without chunks.  A status that is too recent to trust is left out."""
+    """Return the manifest entry for a copied file, still without its chunks."""
     is_settled = status.st_ctime < seen_at - SETTLED_SECONDS
     text = status_text(status) if is_settled else ""
     return Entry(status.st_mode, copy.size, status.st_mtime_ns, status=text)
@@ -408,8 +406,6 @@ _ADVICE = (
 
 
 class _Failure(NamedTuple):
-    """Why the set cannot be copied, and the file that is to blame."""
-
     name: str
     reason: str
 
@@ -418,11 +414,10 @@ class FileSet:
     def __init__(self, contents: Contents, mapped: Collection[str]) -> None:
         self._contents = contents
         self._mapped = mapped
-        self._copies: dict[tuple[str, str], Copy] = {}
-        """The temporary copies, by the file's name and status.  A retry of the set reuses them."""
+        self._copies: dict[tuple[str, str], Copy] = {}  # by name and status, for reuse in a retry
 
     def capture(self) -> set[str]:
-        """Store the whole set, or keep its old entries.  Return the names of the databases."""
+        """Back up all of the set's files or none.  Return the databases found beside them."""
         contents = self._contents
         for _ in range(SET_ATTEMPTS):
             before = contents.list("set")
@@ -504,16 +499,15 @@ class _Database(NamedTuple):
     log: str
     seen_at: float
     previous: Entry | None
-    """Its entry in the previous manifest, if it was a database then."""
     is_idle: bool
-    """Whether it is unchanged, and is stored only to replace its patches with whole chunks."""
+    """Whether the database is unchanged, and is stored only to replace patches with chunks."""
 
     def mark(self, entry: Entry, is_unchecked: bool) -> Entry:
         return replace(entry, is_database=True, log=self.log, is_unchecked=is_unchecked)
 
 
 class Databases:
-    """Copies a pass's databases.  ``previous_at`` is the previous manifest's time, if any."""
+    """Backs up a vnode's SQLite databases in one pass, and checks the copies for damage."""
 
     def __init__(
         self,
@@ -530,12 +524,11 @@ class Databases:
         self._last_resort = last_resort
         self._mirrors = mirrors
         self._patcher = patcher
-        self._previous_at = previous_at
+        self._previous_at = previous_at  # the previous manifest's time
         self._names: set[str] = set()
         last_resort.begin_pass()
 
     def capture(self, names: Iterable[str]) -> None:
-        """Copy the databases that this pass has not tried yet."""
         for name in sorted(set(names) - self._names):
             self._names.add(name)
             with self._contents.isolating(name):
@@ -594,7 +587,7 @@ class Databases:
             return self._patcher.store(entry, copy, mirror.written, previous)
 
     def _check_mirror(self, database: _Database, copy: Copy, mirror: Mirror) -> Entry:
-        """Check a mirror, and return its entry without chunks.  Damage raises UnusableMirror."""
+        """Check a mirror for damage, and return its manifest entry, still without chunks."""
         previous = database.previous
         heartbeat = self._contents.scratch.heartbeat
         entry = _new_entry(copy, database.status, database.seen_at)
@@ -670,9 +663,9 @@ class IndependentFiles:
         self._mapped = mapped
 
     def capture_early(self) -> set[str]:
-        """Copy the independent files before the databases too, in case they vanish meanwhile.
+        """Copy the independent files a first time, before the pass copies the databases.
 
-        Return the databases among them.
+        A database may refer to one that is deleted meanwhile.  Return the databases among them.
         """
         listing = self._contents.list("independent")
         for name, status in listing.files.items():

@@ -1,4 +1,4 @@
-"""Reads the vnodes that a worker must load."""
+"""Downloads a vnode's files from the backup, for a recovery or a rollback."""
 
 import os
 import secrets
@@ -20,9 +20,9 @@ from uring.client.ring_files.folders.swapping import PREFETCHED_NAME, Swap
 
 PREFETCHED_VNODES = 12
 PREFETCHED_CHUNKS = 64
-"""The most chunks of a vnode that is downloaded in advance.  A larger one would delay others."""
+"""A vnode is downloaded ahead of its turn only if it has at most this many chunks."""
 OUTAGE_SECONDS = 20.0
-"""How long a new worker retries a failing bucket, to learn if it has an earlier ring's backup."""
+"""How long a new worker retries reading the backup's header while the bucket is failing."""
 _TAKEOVER_POLLS = 40
 _POLL_SECONDS = 0.05
 
@@ -35,7 +35,7 @@ class Downloader:
         self._reader: Reader | None = None
         self._polls_left = _TAKEOVER_POLLS
         self._prefetches: dict[Load, Future[str]] = {}
-        """The downloads begun in advance.  Each yields its files' folder, or "" if it gave up."""
+        """The downloads begun in advance.  Each results in the folder with its files, or ""."""
 
     def identify(self) -> Identified:
         deadline = time.monotonic() + OUTAGE_SECONDS
@@ -104,7 +104,8 @@ class Downloader:
         return self._reader
 
     def _read_header(self, request: Download) -> Header | None:
-        """Return the header.  Wait briefly if ``recover --everything`` has yet to update it."""
+        """Return the backup's header.  If it names an earlier ring, wait briefly for an update."""
+        # ``recover --everything`` may be about to write that update.
         while True:
             header = read_header(self._store)
             if header is None or header.lineages & request.lineages or not self._polls_left:

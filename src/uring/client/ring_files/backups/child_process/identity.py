@@ -77,10 +77,10 @@ class Identity:
         self._claim = Claim(root)
 
     def open(self, request: Open, check_disk: Callable[[BackupFolder, Open], None]) -> BackupFolder:
-        """Return the ring's backup, and create it if it is new.  Raises BackupError for any other.
+        """Open the ring's backup, and create it if it is new.  Raises BackupError for another's.
 
-        ``check_disk`` raises if another copy of this disk has written to the backup.  It runs
-        before a takeover from another cluster, so that a clone cannot cause one.
+        :param check_disk: Raises if a clone of this disk has written to the backup.  It is called
+            before this worker takes the backup over from another cluster, which a clone must not.
         """
         memory = self._read_memory()
         header = read_header(self._store)
@@ -121,7 +121,7 @@ class Identity:
             raise BackupError(f"another cluster has taken {shown(self._backup)} over")
 
     def forget_other(self, header: Header) -> None:
-        """Delete the worker's copy of a backup's header, if its ID differs from ``header``'s."""
+        """Forget which backup this worker has used so far, unless it is the one with ``header``."""
         memory = self._read_memory()
         if memory is not None and memory.id != header.id:
             os.unlink(self._memory_path)
@@ -139,7 +139,7 @@ class Identity:
         )
 
     def _begun_again(self, request: Open) -> CopiedDisk:
-        """Return the error for a store whose backup is this ring's, but not the remembered one."""
+        """Return the error for a backup that was started afresh since this worker last used it."""
         forget = shlex.join(["rm", self._memory_path])
         places = self._backup, self._root, self._directory
         remembered_at = os.path.getmtime(self._memory_path)
@@ -201,8 +201,7 @@ class Claim:
         self._activity = ""
         self._silent_since = 0.0
         self._needed = 0.0
-        self._needed_for = ""
-        """The hash of the progress records from which the waiting time ``_needed`` was computed."""
+        self._needed_for = ""  # the hash of the progress records behind ``_needed``
 
     def check(self, backup: BackupFolder, request: Open, is_remembered: bool) -> None:
         """Raise BackupError unless this worker may take over a backup from another cluster."""
@@ -235,7 +234,8 @@ class Claim:
 
 
 def _exclude_other_writers(folder: str) -> None:
-    """Stop a folder from being world-writable, as its content decides what a recovery loads."""
+    """Remove the write permission for all users from the backup's folder, if possible."""
+    # Its content decides what a recovery loads.
     with suppress(OSError):  # the first write explains a read-only volume
         status = os.stat(folder)
         if status.st_mode & stat.S_IWOTH and status.st_uid == os.geteuid():
@@ -257,13 +257,13 @@ def _refusal(backup: BackupFolder, advice: str) -> BackupError:
 # one proves nothing: the backup may have been moved, or a write may be late.
 
 STEP_MAX = 100
-"""The most by which a sequence number rises.  The step is random, because two clones that write at
-the same moments could otherwise keep using the same numbers."""
+"""The most by which the sequence number rises from one progress record to the next.  The step is
+random, or two clones of a disk could keep using the same numbers."""
 ADOPTION_STEP = 1_000_000
 """How far a new disk's sequence numbers start above the old disk's, whose last progress records may
 still be on their way to the backup."""
-_CLOCK_MAX = 1 << 52
-"""The limit for a first sequence number, which comes from the clock.  JSON is exact up to 2**53."""
+_CLOCK_MAX = 1 << 52  # JSON is exact only up to 2**53
+"""The cap on a disk's first sequence number, which is derived from the current time."""
 NOTICE_SECONDS = 7 * 86_400
 KEEP_ADVICE = (
     "on the worker's machine, to keep this disk.  The backup's current state then expires after "
@@ -277,7 +277,7 @@ LOAD_ADVICE = (
 
 
 class Sequence:
-    """Keeps the sequence number in the root.  A write error there only causes a warning."""
+    """Keeps the worker's sequence number in its root, to notice a clone of the worker's disk."""
 
     # These are set by :meth:`open`, which begins each round.
     _backup: BackupFolder
@@ -288,14 +288,13 @@ class Sequence:
         self._directory = directory
         self._path = ""
         self._stored: DiskSequence | None = None
-        self._fault = ""
+        self._fault = ""  # a write error in the root, which only causes a warning
         self._other_copy = _OtherCopy()
-        self._lock = threading.Lock()
-        """Guards this object, because with a bucket, other threads publish and prune."""
+        self._lock = threading.Lock()  # with a bucket, other threads publish and prune
 
     @property
     def adopted_at(self) -> float:
-        """When this root got its first sequence number, or 0.  It tells one disk from another."""
+        """When the root got its first sequence number, or 0.  It serves as the disk's ID."""
         return 0.0 if self._stored is None else self._stored.adopted_at
 
     @property
@@ -317,7 +316,7 @@ class Sequence:
         )
 
     def open(self, backup: BackupFolder, opening: Open) -> None:
-        """Read the root's sequence number, or give it its first.  Raises CopiedDisk."""
+        """Load the root's sequence number, or create one.  Raises CopiedDisk for a clone."""
         record = backup.progress_of(opening.worker)
         with self._lock:
             self._backup = backup
@@ -360,7 +359,7 @@ class Sequence:
             return stored.number if self._store(stored) else found
 
     def note_replaced_files(self) -> None:
-        """Record that a vnode's previous manifest came from another disk of this worker."""
+        """Record in the root that this disk's files supersede a backup made from another disk."""
         with self._lock:
             if (stored := self._stored) is not None and not stored.has_replaced_files:
                 self._store(replace(stored, has_replaced_files=True))
@@ -387,12 +386,11 @@ class Sequence:
         raise self._refusal(stored, record)
 
     def _refresh(self) -> None:
-        """Read the root's file again, because a killed child may have written it late."""
+        """Reload the sequence number from the root, where a killed child may have written late."""
         with suppress(OSError):  # the next attempt to store reports it
             self._stored = self._read() or self._stored
 
     def _read(self) -> DiskSequence | None:
-        """Return the root's sequence number, unless it is missing, damaged or another worker's."""
         found = self._unseal()
         return found if found is not None and found.worker == self._opening.worker else None
 
@@ -402,7 +400,7 @@ class Sequence:
         return None
 
     def _store(self, new: DiskSequence) -> bool:
-        """Store ``new`` in the root.  Return False on an error, or if the file has changed."""
+        """Write a sequence number to the root.  Return False on an error or a concurrent write."""
         try:
             # The mount point of a lost root lacks this file, and must not get a number.
             with open(os.path.join(self._root, RECORD_NAME), "r+b", buffering=0) as lock:

@@ -28,12 +28,11 @@ from uring.client.ring_files.folders.files import version_of
 
 IDLE_SECONDS_MAX = 3600
 """How often even an idle vnode gets a pass, in case a disk has silently damaged its manifest."""
-_MARSHAL_VERSION = 2
-"""The format for hashing values.  In later ones, equal values can give different bytes."""
+_MARSHAL_VERSION = 2  # in later versions, equal values can give different bytes
 
 
 class _Unsettled(Exception):
-    """The files' statuses cannot prove a vnode unchanged, for example as they are too recent."""
+    """Raised if timestamps cannot prove that a vnode is unchanged, as when they are too recent."""
 
 
 class Settings(NamedTuple):
@@ -56,7 +55,7 @@ class IdleCheck:
         heartbeat: Callable[[], None],
     ) -> None:
         self.number = 0
-        """The number of the manifest that the last pass has left as the newest."""
+        """The number of the vnode's newest manifest, as of its last pass."""
         self._folder = folder
         self._vnode = vnode
         self._owned = owned
@@ -64,11 +63,10 @@ class IdleCheck:
         self._heartbeat = heartbeat
         self._fingerprint: bytes | None = None
         self._idle_until = 0.0
-        """The monotonic time until which an equal ``_fingerprint`` makes a pass unnecessary, or
-        0."""
+        """Until when the vnode needs no pass if its files stay unchanged, in monotonic time."""
 
     def is_idle(self, settings: Settings) -> bool:
-        """Return whether the vnode needs no pass.  Keep its files' hash for :meth:`end_pass`."""
+        """Return whether the vnode is unchanged since its last pass, and so needs no new one."""
         fingerprint = self._take_fingerprint(settings)
         if fingerprint != self._fingerprint:
             self._fingerprint = fingerprint
@@ -90,7 +88,7 @@ class IdleCheck:
             self._idle_until = time.monotonic() + IDLE_SECONDS_MAX
 
     def _take_fingerprint(self, settings: Settings) -> bytes | None:
-        """Hash what a pass would look at.  Return None if only a pass can tell what has changed."""
+        """Return a hash of the statuses of the vnode's files and backup, or None if unreliable."""
         settled_at = time.time() - SETTLED_SECONDS
         try:
             backup = self._describe_backup(settled_at)

@@ -80,7 +80,7 @@ from uring.utils.system.file_locks import find_lock_holder
 SCRATCH_NAME = "backup-scratch"
 PARENT_CHECK_SECONDS = 0.2
 ROOM_SECONDS = 600.0
-"""How long to wait before searching a full backup again for daily states to delete."""
+"""After a full backup had no old states to delete, how long to wait before looking again."""
 _ABSENT_NAME = ".absent"
 
 
@@ -117,7 +117,7 @@ class Copier:
         self._vnodes: dict[int, OwnedVnode] = {}
         self._idle_checks: dict[int, IdleCheck] = {}
         self._loaded: set[int] = set()
-        """The vnodes that this child has downloaded, so another disk's manifest is expected."""
+        """The vnodes that this child has downloaded from the backup."""
         self._publishing: dict[int, Future[None]] = {}
         self._progress: list[Progress] = []
         self._progress_read_at = -math.inf
@@ -126,7 +126,7 @@ class Copier:
         self._seeks_room_at = -math.inf
         self._doubts_deleting = True
         self._warning = ""
-        """An error that did not make a pass fail.  It is sent once the progress is stored."""
+        """An error that did not make a pass fail, and has yet to be sent to the worker."""
 
     def answer(self, request: Request) -> Reply:
         staged = self._staged
@@ -159,7 +159,6 @@ class Copier:
             return Failed(str(error), is_refusal=isinstance(error, LoadRefused))
 
     def _check_unlocked(self, request: CheckUnlocked) -> Done:
-        """Raise BackupError if any process has a lock on one of the request's files."""
         for name in request.names:
             path = os.path.join(self._folder_of(request.vnode), path_of(name))
             if (holder := find_lock_holder(path)) is not None:
@@ -306,7 +305,7 @@ class Copier:
     def _capture(
         self, request: Stage, writer: ManifestWriter, vnode: OwnedVnode
     ) -> tuple[Manifest, bool]:
-        """Return the manifest with the vnode's files, and whether it is a newly staged one."""
+        """Copy a vnode's changes.  Return its current manifest, and whether that is a new one."""
         capture = Capture(
             self._folder_of(request.vnode),
             request,
@@ -347,7 +346,7 @@ class Copier:
         return ""
 
     def _publish(self, writer: ManifestWriter) -> Published:
-        """Begin to publish a manifest, and return the outcomes of all publishing that is done."""
+        """Start publishing a manifest.  Return the results of those that have finished by now."""
         vnode = writer.folder.vnode
         publish = partial(self._vnodes[vnode].publish, writer)
         self._publishing[vnode] = self._store.tasks.submit(publish)
@@ -465,7 +464,8 @@ class _Heartbeat:
 
 
 def _exit_with(parent: int) -> None:
-    """Exit when the worker exits.  EOF may never come, as its forks can keep the socket open."""
+    """Wait until the process ``parent`` has exited, and then exit this one."""
+    # EOF may never come, because the worker's forks can keep the socket open.
     while os.getppid() == parent:
         time.sleep(PARENT_CHECK_SECONDS)
     os._exit(0)

@@ -48,9 +48,9 @@ class LatestManifest(NamedTuple):
     listed: Listed
     manifest: Manifest | None
     damage: str = ""
-    """Why the newest manifest is unusable.  The next one then stores every file again."""
+    """Why the vnode's newest manifest cannot be read, or "" if it can."""
     is_inferred: bool = False
-    """Whether ``listed`` is an earlier listing plus this worker's own writes, not a fresh one."""
+    """Whether the list of the vnode's files in the backup was updated locally, not fetched."""
 
 
 def read_latest_manifest(folder: VnodeFolder) -> LatestManifest:
@@ -66,7 +66,8 @@ def read_latest_manifest(folder: VnodeFolder) -> LatestManifest:
 
 
 def next_look_at(folder: VnodeFolder) -> float:
-    """Return when to list a vnode's backup again.  Jitter spreads the requests over many rounds."""
+    """Return the monotonic time at which a cached listing of a vnode's backup expires."""
+    # Jitter spreads the requests over many rounds.
     return time.monotonic() + folder.store.remember_seconds * random.uniform(0.75, 1)
 
 
@@ -75,11 +76,10 @@ class LatestManifestCache:
 
     def __init__(self, folder: VnodeFolder) -> None:
         self._folder = folder
-        self._packed = b""
-        """The compressed JSON.  As objects, all vnodes' manifests would take ten times the
-        memory."""
+        self._packed = b""  # objects would take ten times the memory
+        """The cached manifest and listing, as compressed JSON."""
         self.expires_at = -math.inf
-        """When the backup must be listed again.  It changes with each listing."""
+        """The monotonic time after which the cached manifest must be read from the store again."""
 
     @property
     def is_valid(self) -> bool:
@@ -108,7 +108,7 @@ class LatestManifestCache:
             self.expires_at = next_look_at(self._folder)
 
     def clear(self) -> None:
-        """Empty the cache.  Its expiry time stays, because only a new listing may extend it."""
+        # The expiry time stays, because only a new listing may extend it.
         self._packed = b""
 
     def forget(self) -> None:
@@ -138,9 +138,9 @@ class ManifestWriter:
         self._retired = retired
         orphans = [name for name, number in listed.chunks.items() if number == self.number]
         self.has_orphans = bool(orphans)
-        """Whether a killed pass has left chunks for this manifest's number, but no manifest."""
+        """Whether the backup has chunks from a pass that was killed before it could publish."""
         self._names = _by_digest(orphans)
-        """The name of each chunk that need not be stored again, by its digest."""
+        """The file name of each chunk that the backup already has, by its SHA-256."""
         if self.previous is not None:
             self._names |= _by_digest(self.previous.chunks & listed.chunks.keys())
         self._new: set[str] = set()
@@ -150,7 +150,7 @@ class ManifestWriter:
 
     @property
     def has_retired(self) -> bool:
-        """Whether the previous manifest lists expired ones, which keeps them from being pruned."""
+        """Whether pruning waits for a new manifest, as the newest still refers to expired ones."""
         named = None if self.previous is None else self.previous.predecessors
         return not self._retired.isdisjoint(named or ())
 
@@ -158,7 +158,7 @@ class ManifestWriter:
         return all(it.name in self._listed.chunks or it.name in self._new for it in entry.chunks)
 
     def store(self, copy: Copy) -> tuple[Chunk, ...]:
-        """Stage the chunks of a copy that are new, and delete the copy."""
+        """Stage a temporary copy's new chunks, and delete the copy.  Return all of its chunks."""
         with open(copy.path, "rb", buffering=0) as file:
             chunks = [self.store_chunk(file, copy, *it) for it in split_into_chunks(copy.extents)]
         os.unlink(copy.path)
@@ -172,7 +172,7 @@ class ManifestWriter:
         return Chunk(offset, self._names[digest])
 
     def store_patch(self, data: bytes) -> Chunk:
-        """Stage a patch.  It never reuses an older chunk, because its name must show its age."""
+        """Stage a patch, and return its chunk.  It is never shared, as its name shows its age."""
         name = f"{self.number}-{hashlib.sha256(data).hexdigest()}"
         if name not in self._new:
             self._staging.add_chunk(name, data)
@@ -181,7 +181,6 @@ class ManifestWriter:
         return Chunk(PATCH, name)
 
     def _add_chunk(self, data: bytes) -> str:
-        """Stage a chunk unless the backup has it, and return its digest."""
         digest = hashlib.sha256(data).hexdigest()
         if digest not in self._names:
             name = f"{self.number}-{digest}"
@@ -280,7 +279,7 @@ class OwnedVnode:
 
     @property
     def may_prune(self) -> bool:
-        """Whether it is time to prune even an unchanged vnode: about hourly in a bucket."""
+        """Whether enough time has passed to prune the vnode's backup again without a change."""
         return time.monotonic() >= self._prune_at
 
     @property
@@ -333,7 +332,7 @@ class OwnedVnode:
             self.publish(writer)
 
     def _begins_period(self, writer: ManifestWriter) -> bool:
-        """Return whether the new manifest is the first in its period of ``prune_seconds``."""
+        """Return whether a new manifest starts a new pruning interval, so that pruning is due."""
         period = self._store.prune_seconds
         if not period or writer.previous is None:
             return not period

@@ -23,7 +23,8 @@ from uring.client.ring_files.backups.shared.format import Chunk, Entry
 from uring.client.ring_files.backups.shared.patches import BLOCKS_PER_PATCH, make_patch
 
 CHUNKS_PER_PATCH = 2
-"""How many changed chunks are stored whole with each new patch, so that old patches can go."""
+"""How many changed chunks a pass stores whole for each new patch.  That makes old patches
+unnecessary, so that they do not pile up."""
 IDLE_CHUNKS = 16
 """How many chunks of an unchanged database each pass stores whole, until no patch is left."""
 
@@ -86,7 +87,7 @@ class Patcher:
 
 
 def _find_outdated(copy: Copy, chunks: dict[int, Chunk]) -> list[tuple[int, int, int]]:
-    """Find the chunks that may differ from ``copy``, or that ``chunks`` lacks.
+    """Find the parts of a database's ``copy`` that may differ from its stored ``chunks``.
 
     Return for each the number of the manifest that stored it (or 0), its offset and its length.
     """

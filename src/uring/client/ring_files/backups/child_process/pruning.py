@@ -28,14 +28,15 @@ from uring.client.ring_files.backups.shared.format import (
 from uring.client.ring_files.backups.shared.restoring import last_writer
 
 TENURE_KEEP_SECONDS = 30 * 86_400
-"""How long a tenure's last state is kept, in case the next began with missing or old files."""
+"""How long a tenure's last state is kept, in case the next tenure began with files missing."""
 NEWEST_KEPT = 5
 DAYS_KEPT = 7
 """For how many days each day's last state is kept, unless ``backup_keep`` is set."""
 _HOUR_SECONDS = 3600
 _DAY_SECONDS = 86_400
 RECENT_PERIODS = {60: 600, 600: _HOUR_SECONDS}
-"""The last state of each minute is kept for ten minutes, and of each ten minutes for an hour."""
+"""How long recent states are kept.  Each item maps a period's length to the seconds for which the
+last state of each such period stays in the backup."""
 
 
 class _Summary(NamedTuple):
@@ -48,7 +49,7 @@ class _Summary(NamedTuple):
     is_complete: bool
     names_predecessors: bool = False
     checked_at: frozenset[float] = frozenset()
-    """The times of the earlier states in which its databases last passed SQLite's check."""
+    """For the databases that this state has not checked, the times of their last checked states."""
     is_renewal: bool = False
 
     @property
@@ -73,7 +74,8 @@ class Pruner:
         self._is_outdated = False
         self._summaries: dict[int, _Summary] = {}
         self._swept: set[tuple[int, int]] = set()
-        """The pairs of consecutive kept manifests between which unused chunks are already gone."""
+        """The pairs of consecutive kept manifests whose expired states in between are deleted,
+        including their chunks, so that the next pruning can skip them."""
 
     @property
     def is_due(self) -> bool:
@@ -84,15 +86,16 @@ class Pruner:
         self.retired = frozenset()
 
     def note_manifest(self, number: int) -> None:
-        """Note that pruning is due again.  Call it before publishing the manifest ``number``."""
+        """Note that the manifest ``number`` is about to be published, which makes pruning due."""
         self._has_new_manifest = True
         if number <= max(self._summaries, default=0):  # somebody has deleted manifests
             self.forget()
 
     def prune(self, days_max: int = DAYS_KEPT) -> bool:
-        """Delete the expired states.  Return whether ``days_max`` made any expire early.
+        """Delete the vnode's expired states, and keep daily ones for at most ``days_max`` days.
 
-        Raises BackupError or OSError, and FileNotFoundError if another process pruned them first.
+        Return whether that limit made any expire early.  Raises BackupError or OSError, and
+        FileNotFoundError if another process pruned them first.
         """
         folder = self._folder
         self._due_at = -math.inf
@@ -188,9 +191,9 @@ class Pruner:
             yield newest.number, math.inf
 
     def _keeping_checked(self, left: dict[int, float]) -> dict[int, float]:
-        """Keep the states in which a tenure's databases last passed SQLite's check for longer.
+        """Extend ``left``, each state's seconds until expiry, for states with checked databases.
 
-        The tenure's last state may be unchecked and damaged, so they get its seconds in ``left``.
+        A tenure's last state may be damaged unnoticed, so its last checked one is kept as long.
         """
         summaries = self._summaries.values()
         by_moment = {max(each.time, each.owned_since): each.number for each in summaries}
@@ -285,7 +288,8 @@ class BackupClock:
         self._offset = max(_readings(progress), default=start) - time.monotonic()
 
     def catch_up(self, progress: Collection[Progress]) -> None:
-        """Advance this clock if another worker's is ahead, as after this machine's suspension."""
+        """Advance the clock by which states expire, if any worker's progress record is ahead."""
+        # That happens after this machine was suspended.
         self._offset += max([0.0, *(each - self.now() for each in _readings(progress))])
 
     def now(self) -> float:
@@ -295,7 +299,7 @@ class BackupClock:
         return time.time() - self.now()
 
     def age_of(self, unix_time: float, lag: float) -> float:
-        """Return a record's age by this clock, or by Unix time if that is lower (but positive)."""
+        """Return the age of a state from ``unix_time``, when this clock was ``lag`` behind."""
         age = max(0.0, self.now() - (unix_time - lag))
         unix_age = time.time() - unix_time
         return age if unix_age < 0 else min(age, unix_age)

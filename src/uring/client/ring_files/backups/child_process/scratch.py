@@ -27,7 +27,7 @@ type Digests = dict[tuple[int, int], str]
 
 class Heartbeat(Protocol):
     def __call__(self, holds_database: bool = False) -> None:
-        """Tell the worker that the child makes progress."""
+        """Tell the worker that the child is not hanging, and whether it has locked a database."""
 
 
 class Changed(OSError):
@@ -40,11 +40,12 @@ class Copy(NamedTuple):
     size: int
     extents: list[tuple[int, int]]
     digests: Digests
-    """The SHA-256 of the chunks that were already hashed.  Storing the copy adds the others."""
+    """The SHA-256 of each of the copy's chunks that is already hashed, by (offset, length)."""
 
 
 def split_into_chunks(extents: Iterable[tuple[int, int]]) -> Iterator[tuple[int, int]]:
-    """Yield each chunk's offset and length.  Fixed boundaries keep unchanged chunks equal."""
+    """Divide a file's (start, end) ranges into chunks, and yield each one's offset and length."""
+    # Fixed boundaries keep unchanged chunks equal.
     for offset, end in extents:
         while offset < end:
             length = min(end - offset, CHUNK_BYTES - offset % CHUNK_BYTES)
@@ -71,7 +72,7 @@ def discarding_on_error(copy: str) -> Iterator[None]:
 
 
 class Scratch:
-    """Makes temporary copies of live files.  The caller must check that those did not change."""
+    """Makes temporary copies of live files.  The caller must detect writes during a copy."""
 
     def __init__(self, folder: str, heartbeat: Heartbeat) -> None:
         self.heartbeat = heartbeat

@@ -60,7 +60,8 @@ class Lock(NamedTuple):
     length: int
 
     def has_writer(self, file: FileIO) -> bool:
-        """Return whether another process has a write lock here.  Some systems count readers too."""
+        """Return whether another process has a write lock on this byte range of ``file``."""
+        # Some systems count readers too.
         file.seek(self.start)
         try:
             os.lockf(file.fileno(), os.F_TEST, self.length)
@@ -85,7 +86,7 @@ SHARED = Lock(_LOCK_BYTE_PAGE + 2, 510)
 """SQLite's shared lock on the database.  While the backup holds it, no writer can change a database
 without WAL.  With WAL, the last connection to close cannot fold the log into the file."""
 FIRST_READER = Lock(123, 1)
-"""A reader's lock in the log's index.  It blocks checkpoints, except the one on the last close."""
+"""The lock in a database's ``-shm`` file that the backup takes to hold off checkpoints."""
 
 
 # -- copying ---------------------------------------------------------------------------------------
@@ -102,9 +103,9 @@ _LOCK_RETRY_SECONDS = 0.001
 _WRITE_VERSION_OFFSET = 18
 _WAL_VERSION = b"\2"
 _SIDECAR_HEADER_BYTES = 32
-"""The start of a log or a journal.  It has a random number that changes when the file is reused."""
-_LAST_COMMIT = slice(16, 40)
-"""The bytes of the log's index that identify the last commit.  Rebuilding it keeps them equal."""
+"""How many bytes at the start of a log or a journal are compared to see if SQLite reused it."""
+_LAST_COMMIT = slice(16, 40)  # rebuilding the index keeps them equal
+"""The bytes of a database's ``-shm`` file that identify its last commit."""
 
 
 class KeepsChanging(Changed):
@@ -133,7 +134,7 @@ class _Sidecar(NamedTuple):
 
 
 class LastResort:
-    """Counts the passes that found a WAL database too busy to copy.  The third may lock it."""
+    """Copies databases, and locks one in WAL mode if it was too busy to copy in two passes."""
 
     def __init__(self, announce: Callable[[str], None]) -> None:
         self._announce = announce

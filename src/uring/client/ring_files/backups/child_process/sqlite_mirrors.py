@@ -61,7 +61,7 @@ FREE_SPACE_DIVISOR = 4
 SYNC_BYTES = 8 << 20
 """A new mirror is synced in steps of this size, as one large sync would stall the application."""
 _BACKDATE_NS = 2 * 10**9
-"""How far a mirror's mtime is set back, so that any other program's write changes it."""
+"""How far a mirror's mtime is set back after each write, to notice other programs' writes."""
 
 
 class UnusableMirror(OSError):
@@ -69,7 +69,7 @@ class UnusableMirror(OSError):
 
 
 class _Applied(NamedTuple):
-    """What a mirror contains: this version of the database, plus ``log_size`` bytes of its log."""
+    """What a mirror contains: one version of the database's file, plus the start of its log."""
 
     version: tuple[int, ...]
     log_size: int
@@ -89,16 +89,16 @@ class Mirror:
         """The SHA-256 of each chunk that has not been written to since it was hashed."""
         self.written = WrittenBlocks()
         self.is_checked = False
-        """Whether it has passed SQLite's check, and has since changed only by logged commits."""
+        """Whether the mirror has passed SQLite's check, and only had commits applied since."""
         self._compared_at = 0.0
-        """The monotonic time of the last full comparison that was followed by SQLite's check."""
+        """When the mirror was last compared with the live database and checked for damage."""
         self._audited_at = time.monotonic()
         self._log_header = b""
-        """The log's header when the mirror was last compared with the whole database, or b""."""
+        """The header that the database's log had when the mirror last read the whole database."""
         self._applied: _Applied | None = None
         os.close(os.open(path, os.O_CREAT | os.O_EXCL, 0o600))
         self._status = os.lstat(path)
-        """The mirror's status after this process's last change, to notice another program's."""
+        """The mirror's status after this process's last write, to notice other programs' writes."""
 
     @property
     def size(self) -> int:
@@ -125,7 +125,7 @@ class Mirror:
         self._status = os.lstat(self.path)
 
     def fill(self, source: FileIO, heartbeat: Heartbeat) -> None:
-        """Copy the database into a new mirror, and sync it in steps.  It takes no lock."""
+        """Copy the live database ``source`` into this new, empty mirror, without locking it."""
         with open(self.path, "rb", buffering=0) as file:
             for offset in self._update(source):
                 heartbeat()
@@ -133,7 +133,6 @@ class Mirror:
                     os.fsync(file.fileno())
 
     def link(self, path: str) -> Copy:
-        """Create a hard link to the mirror at ``path``, and return it as a :class:`Copy`."""
         os.link(self.path, path)
         return Copy(path, self.size, [(0, self.size)], self.digests)
 
@@ -154,12 +153,12 @@ class Mirror:
         self._log_header = log_header
 
     def is_based_on(self, version: tuple[int, ...]) -> bool:
-        """Return whether the mirror was recently compared with this version of the live file."""
+        """Return whether the database's file, now at ``version``, needs no new comparison."""
         applied = self._applied
         return not self.needs_comparison and applied is not None and applied.version == version
 
     def is_continued_by(self, log: str) -> bool:
-        """Return whether the file ``log`` begins with the bytes already applied to the mirror."""
+        """Return whether the write-ahead log at ``log`` extends the one applied to the mirror."""
         assert self._applied is not None
         return _digest_of(log, self._applied.log_size) == self._applied.log_digest
 
@@ -227,7 +226,7 @@ class Mirror:
             self.digests.pop((offset, CHUNK_BYTES), None)
 
     def _forget_end(self) -> None:
-        """Drop the cached hashes of chunks that are partial, or beyond the end of the mirror."""
+        """Drop the cached hashes that a change of the mirror's size may have made wrong."""
         self.digests = {
             (offset, length): digest
             for (offset, length), digest in self.digests.items()
@@ -236,7 +235,7 @@ class Mirror:
 
 
 class Mirrors:
-    """Decides which databases have a mirror.  Databases are named by their paths."""
+    """Creates and deletes the mirrors of a worker's databases, which it knows by their paths."""
 
     def __init__(self, folder: str, scratch: Scratch) -> None:
         self._folder = folder
@@ -248,11 +247,14 @@ class Mirrors:
         return database not in self._mirrors or self._mirrors[database].needs_comparison
 
     def is_pausing(self, database: str) -> bool:
-        """Return whether a mirrored database changed too recently to consolidate its patches."""
+        """Return whether a mirrored database changed recently, so its patches should stay."""
         return database in self._mirrors and _is_large_and_busy(database, RENEWAL_DELAY_SECONDS)
 
     def begin_round(self, folders: Iterable[str], interval: float) -> None:
-        """Delete each mirror that lacks room, or whose database is idle or outside ``folders``."""
+        """Delete the mirrors that are no longer needed, or for which the disk has no room.
+
+        ``folders`` are those of the served vnodes, and ``interval`` is the time between rounds.
+        """
         self._is_enabled = interval < IDLE_SECONDS
         prefixes = tuple(folder + os.sep for folder in folders)
         for database, mirror in list(self._mirrors.items()):
@@ -315,7 +317,6 @@ def _is_large_and_busy(database: str, idle_seconds: float = IDLE_SECONDS) -> boo
 
 
 def _read_into(buffer: bytearray, file: FileIO, offset: int, length: int) -> None:
-    """Read exactly ``length`` bytes into the buffer.  If the file has shrunk, pad with zeros."""
     if len(buffer) != length:
         buffer[:] = bytes(length)
     file.seek(offset)
@@ -324,8 +325,6 @@ def _read_into(buffer: bytearray, file: FileIO, offset: int, length: int) -> Non
 
 
 def _find_differences(old: bytearray, new: bytearray) -> Iterator[tuple[int, bytearray]]:
-    """Yield the offset and the new content of each run of blocks that differ."""
-
     def differs(start: int) -> bool:
         return not old.startswith(new[start : start + BLOCK_BYTES], start)
 

@@ -18,14 +18,13 @@ from uring.client.ring_files.backups.child_process.scratch import HEARTBEAT_SECO
 STEP_SECONDS = 300.0
 """How long SQLite may take to recover or check a copy, plus a second for each megabyte."""
 _PAGE_FAULTS = b"*** in database main ***"
-"""How ``quick_check`` begins its report on the pages.
+"""The prefix with which SQLite's ``quick_check`` reports damaged pages.
 
 Its other reports are about values and virtual tables, and can be wrong: SQLite 3.40 finds NULL
 values in some intact WITHOUT ROWID tables.
 """
 _DETAIL_LENGTH = 80
-_FAILURES = (sqlite3.Error, UnicodeDecodeError)
-"""What a query can raise.  The second comes from a message that quotes invalid UTF-8."""
+_FAILURES = (sqlite3.Error, UnicodeDecodeError)  # an error's text can be invalid UTF-8
 
 
 class Verdict(NamedTuple):
@@ -41,7 +40,7 @@ _TRUNCATED = Verdict("truncated", "it is malformed, because it is shorter than i
 
 
 def recover(copy: str, heartbeat: Heartbeat) -> None:
-    """Apply the copy's log or journal.  Raises OSError or sqlite3.Error."""
+    """Apply a copied database's log or journal to it.  Raises OSError or sqlite3.Error."""
     _run(_recover, copy, heartbeat)
     with suppress(FileNotFoundError):
         if os.path.getsize(f"{copy}-wal"):
@@ -91,10 +90,8 @@ def _check_size(db: sqlite3.Connection, copy: str) -> Verdict | None:
 
 
 def _check_schema_table(db: sqlite3.Connection) -> Verdict | None:
-    """Read the schema without parsing it.  Return None if that works, or else a verdict.
-
-    A schema that only this SQLite cannot parse would give the same error code as a damaged one.
-    """
+    """Return None if a database's schema table is readable, or else what is wrong with it."""
+    # Do not parse the schema: one from a newer SQLite would give the same error as a damaged one.
     try:
         db.execute("SELECT sum(length(sql)) FROM sqlite_master")
     except _FAILURES as error:
@@ -163,20 +160,18 @@ class Changes(NamedTuple):
     ranges: set[tuple[int, int]]
     """The byte range in the database of each page that the log's frames contain."""
     end: int
-    """The offset in the log at which its last commit ends.  Without one, the header's size."""
+    """The offset in a write-ahead log just after its last commit, or after its header if none."""
 
 
 def is_restart(earlier: bytes, later: bytes) -> bool:
-    """Return whether two headers are from the same log, which SQLite has rewound in between.
-
-    Each rewind adds one to the header's first salt, whereas a new log gets a random one.
-    """
+    """Return whether two headers are of one write-ahead log, which SQLite rewound in between."""
+    # Each rewind adds one to the header's first salt, whereas a new log gets a random one.
     restarts = int.from_bytes(later[_FIRST_SALT]) - int.from_bytes(earlier[_FIRST_SALT])
     return bool(earlier) and 0 < restarts < _RESTARTS_MAX
 
 
 def used_size(descriptor: int, header: bytes) -> int:
-    """Return how many bytes of a log are in use.  The rest is left from before its last rewind."""
+    """Return how many bytes of a write-ahead log are current.  SQLite reuses the file."""
     size = os.fstat(descriptor).st_size
 
     def is_unused(frame: int) -> bool:
@@ -188,7 +183,7 @@ def used_size(descriptor: int, header: bytes) -> int:
 
 
 def read_changes(log: str, start: int) -> Changes:
-    """Return the pages that a log changes after ``start``, which is 0 or an earlier ``end``."""
+    """Return the database pages that a write-ahead log changes from the offset ``start`` on."""
     ranges = set()
     end = max(start, HEADER_BYTES)
     with open(log, "rb", buffering=0) as file:

@@ -8,7 +8,7 @@ from uring.client.ring_files.backups.shared.format import Chunk, Entry
 from uring.client.ring_files.backups.shared.patches import BLOCK_BYTES, FileDigest
 
 BLOCKS_MAX = 1 << 16
-"""The most written blocks to track.  It bounds the memory, and more would make patches futile."""
+"""The most changed blocks of a mirror that are tracked.  With more, whole chunks are stored."""
 
 
 class MissedWrite(OSError):
@@ -25,7 +25,7 @@ class WrittenBlocks:
         self.has_patches = False
         """Whether the entry that was last stored from the mirror has patches."""
         self.needs_audit = False
-        """Whether :meth:`digest_of` must next read the whole mirror, to find untracked writes."""
+        """Whether the next checksum must read the whole mirror, to find untracked writes."""
         self._since: dict[tuple[int, tuple[Chunk, ...]], set[int]] = {}
         self._digest: FileDigest | None = None
         self._since_digest: set[int] = set()
@@ -39,7 +39,7 @@ class WrittenBlocks:
             self._digest = None
 
     def forget(self) -> None:
-        """Discard what was tracked.  Call it after writing to blocks whose offsets are unknown."""
+        """Forget which blocks have changed, after a write to the mirror at unknown offsets."""
         self._since = {}
         self._digest = None
 
@@ -48,10 +48,9 @@ class WrittenBlocks:
         return self._since.get((entry.size, entry.chunks))
 
     def note_stored(self, previous: Entry | None, entry: Entry) -> None:
-        """Start tracking the blocks that are written after ``entry`` was stored.
+        """Start tracking which of the mirror's blocks change after it was stored as ``entry``.
 
-        Tracking also continues for ``previous``, the next pass's base if publishing ``entry``
-        fails.
+        Tracking continues for the ``previous`` entry too, in case ``entry`` is never published.
         """
         kept = None if previous is None else (previous.size, previous.chunks)
         self._since = {state: blocks for state, blocks in self._since.items() if state == kept}
@@ -61,8 +60,7 @@ class WrittenBlocks:
     def digest_of(self, mirror: FileIO, size: int, heartbeat: Callable[[], None]) -> str:
         """Return the mirror's checksum, updated by reading only the blocks that were written.
 
-        Raises MissedWrite if ``needs_audit`` is set, and reading the whole mirror gives another
-        one.
+        With ``needs_audit``, also read the whole mirror, and raise MissedWrite if that disagrees.
         """
         if (digest := self._digest) is None:
             digest = self._digest = FileDigest.of(mirror, heartbeat)

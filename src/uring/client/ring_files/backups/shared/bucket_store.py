@@ -170,7 +170,7 @@ class BucketStaging:
 
 
 def _in_turn(window: Window, name: str, size: int) -> AbstractContextManager[float]:
-    """Return a context that waits for room in ``window``, if ``name`` is a vnode's file."""
+    """Return a context manager that delays a transfer until it fits in the ``window``'s limit."""
     return window.transferring(size) if "/" in name else nullcontext(0)
 
 
@@ -189,17 +189,18 @@ def _retry[T](call: Callable[[], T], seconds: float = RETRY_SECONDS) -> T:
 
 # -- requests --------------------------------------------------------------------------------------
 
+# Twice this must be less than the time after which the worker kills a silent child.
 SILENCE_SECONDS = 10
-"""A request's timeout.  Two of them must fit in the time after which a silent child is killed."""
+"""How long a bucket may be silent before a request times out."""
 UPLOAD_SECONDS = 60
-"""The shortest timeout of a large upload, during which the store sends nothing."""
+"""The shortest timeout for a large upload, during which the bucket sends no data."""
 SMALL_BYTES = 1 << 16
 SLOWEST_RATE = 9000
 """The slowest upload that does not time out, in bytes per second: two minutes for a chunk."""
 SLOWDOWN = 16
 """How many times slower than recent ones an upload may be before it times out."""
 TRANSFER_SECONDS = 3600
-"""The limit for a whole request, which only ends a download that trickles forever."""
+"""The longest that one request to a bucket may take, even if data keeps trickling in."""
 RETRIES: RetryConfig = {
     "max_retries": 8,
     "retry_timeout": timedelta(seconds=12),
@@ -217,7 +218,7 @@ class BucketClient:
     def __init__(self, location: str) -> None:
         self._location = location
         self._connections: dict[float, S3Store] = {}
-        """One client for each timeout, because obstore cannot set it for a single request."""
+        """An S3 client for each timeout in use, because obstore has no per-request timeout."""
         self._lock = threading.Lock()
 
     def list(self, folder: str) -> list[str]:
@@ -228,7 +229,7 @@ class BucketClient:
         return [each.rpartition("/")[2] for each in paths if each != folder]
 
     def get(self, name: str) -> tuple[bytes, float]:
-        """Return the content, and the time of the upload."""
+        """Download an object, and return its content and its modification time."""
         # Without the second permission, S3 answers for a missing object with 403.
         permission = "s3:GetObject, and s3:ListBucket (with SSE-KMS, also kms:Decrypt)"
         with self._needing(permission, can_be_missing=True):
@@ -294,7 +295,8 @@ class BucketClient:
 
 
 def _upload_seconds(size: int, rate: float) -> float:
-    """Return an upload's timeout.  It is rounded up, because each value needs its own client."""
+    """Return the timeout for uploading ``size`` bytes, given the recent bytes per second."""
+    # It is rounded up, because each value needs its own client.
     if size <= SMALL_BYTES:
         return SILENCE_SECONDS
     needed = size / max(SLOWEST_RATE, rate / SLOWDOWN)
@@ -332,7 +334,7 @@ class Window:
 
     @contextmanager
     def transferring(self, size: int) -> Iterator[float]:
-        """Wait until ``size`` fits in the limit.  Yield the recent bytes per second, or 0."""
+        """Wait for room to transfer ``size`` bytes.  Yield the recent bytes per second, or 0."""
         with self._changed:
             self._wait_for_room(size)
             self._running += size
@@ -378,7 +380,7 @@ class Window:
             self._changed.notify_all()
 
     def _adapt(self, carried: int, seconds: float) -> None:
-        """Adapt the limit to the measured rate.  Only a slow transfer can lower it."""
+        """Adjust the limit on parallel bytes, after ``carried`` bytes have taken ``seconds``."""
         limit = carried * TARGET_SECONDS / max(seconds, TARGET_SECONDS / GROWTH)
         self._limit = max(limit, NARROWEST_BYTES if seconds > TARGET_SECONDS else self._limit)
 
@@ -396,7 +398,7 @@ _ROLES = (
     ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",),
     ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
 )
-"""The variables of each way to get an IAM role.  obstore uses the first complete group."""
+"""The groups of environment variables that select an IAM role.  The first that is set wins."""
 SET_KEYS = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the machine a role"
 
 
@@ -418,7 +420,8 @@ def read_client_options() -> ClientConfig:
 
 
 def endpoint_variable() -> str:
-    """Return the variable that sets the store's address, by the precedence of Amazon's tools."""
+    """Return the name of the environment variable that sets the S3 endpoint."""
+    # The precedence is that of Amazon's tools.
     return next(filter(os.environ.get, _ENDPOINTS), "AWS_ENDPOINT_URL")
 
 
@@ -427,7 +430,7 @@ def has_keys() -> bool:
 
 
 def role_variables() -> tuple[str, ...]:
-    """Return the variables that select the IAM role, or () for the machine's own role."""
+    """Return the environment variables that select the IAM role, or () if none are set."""
     return next((names for names in _ROLES if all(map(os.environ.get, names))), ())
 
 

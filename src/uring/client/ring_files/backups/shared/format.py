@@ -41,9 +41,10 @@ from uring.core.recipes.stored_json import decode
 FORMAT = 1
 CHUNK_BYTES = 1 << 20
 PATCH = -1
-"""The offset that marks a chunk as a patch.  Releases that predate patches reject it as invalid."""
+"""The ``offset`` that marks a chunk as a patch.  Older versions of uring reject it as invalid."""
 TENURE_GAP_SECONDS = 0.002
-"""The least time between two tenures, so that ``--before`` can choose either despite clock skew."""
+"""The least time between a tenure's last state and the next tenure's first.  It lets a restore
+choose either of them by time, even if the workers' clocks differ."""
 PROGRESS_SECONDS = 10.0
 """How often a long pass writes the progress record, to show that the backup is in use."""
 
@@ -57,13 +58,13 @@ class Header(Struct, frozen=True):
     ring: str
     size: RunLength
     lineages: frozenset[int]
-    """The ring's IDs, which tell it from an earlier ring with the same name."""
+    """The unique IDs that the ring has had, which tell it from another ring with the same name."""
     cluster: str = ""
     """The ID of the only cluster that may write to the backup, or "" if none is recorded."""
 
 
 class Memory(Header, frozen=True, kw_only=True):
-    """The header's copy in a worker's directory.  Its ``folder`` is the backup's path or URL."""
+    """A worker's local copy of its backup's header, with the backup's path or URL as ``folder``."""
 
     folder: bytes
 
@@ -71,7 +72,7 @@ class Memory(Header, frozen=True, kw_only=True):
 class Chunk(Struct, frozen=True, array_like=True, gc=False):
     offset: Annotated[int, Meta(ge=PATCH, le=1 << 62)]
     name: Annotated[str, Meta(pattern=r"\A[0-9]+-[0-9a-f]{64}\Z")]
-    """The number of the manifest for which it was first stored, and the SHA-256 of its content."""
+    """The chunk's file name: the number of the manifest that first stored it, and its SHA-256."""
 
     @property
     def number(self) -> int:
@@ -91,7 +92,7 @@ class Damage(Struct, frozen=True, gc=False):
 
 
 class Entry(Struct, frozen=True, omit_defaults=True, gc=False):
-    """A file or a subfolder.  The parts of a file that no chunk covers are holes."""
+    """A manifest's record of one file or subfolder.  Ranges without a chunk are sparse holes."""
 
     mode: Annotated[int, Meta(ge=0, le=0o177777)]
     size: _Count = 0
@@ -99,9 +100,9 @@ class Entry(Struct, frozen=True, omit_defaults=True, gc=False):
     chunks: tuple[Chunk, ...] = ()
     is_database: bool = False
     status: str = ""
-    """The live file's inode, size and times before the copy, or "" if too recent to trust."""
+    """The file's inode, size and times when it was copied, or "" to make the next pass copy it."""
     log: str = ""
-    """A text that changes with each commit to the database's log, or "" if that was empty."""
+    """For a database, a version string of its write-ahead log, or "" if the log was empty."""
     damage: Damage | None = None
     is_unchecked: bool = False
     """Whether the database could not be checked, as it needs an extension or a newer SQLite."""
@@ -110,7 +111,7 @@ class Entry(Struct, frozen=True, omit_defaults=True, gc=False):
     checked_at: _Time | None = None
     """If SQLite's check was skipped for this database, the time of the last state that had one."""
     digest: str = ""
-    """If the entry has patches, a checksum of the whole file; see :class:`FileDigest`."""
+    """The checksum that the file must have after its patches are applied, or "" without patches."""
 
     @property
     def patches(self) -> list[Chunk]:
@@ -136,26 +137,28 @@ class Manifest(Struct, frozen=True, omit_defaults=True):
     """When the pass had copied its last file.  The state has no write from after this time."""
     complete_at: _Time | None
     """When the last complete pass began, if any.  The state has every write from before then."""
+    # It is always after the previous tenure's end.  Newly found damage in a database, or another
+    # ``adopted_at``, also begins a tenure.
     owned_since: _Time
-    """When the tenure began, which identifies it.  It is always after the previous tenure's end.
-    Newly found damage in a database, or another ``adopted_at``, also begins a tenure."""
+    """When this manifest's tenure began, which serves as the tenure's ID."""
     lost_files: int
     """How many of the previous tenure's files were missing when this tenure began."""
     entries: dict[str, Entry]
     stale: dict[str, str]
     """The files that could not be copied, with the reasons.  They keep any previous entry."""
     lag: float = 0.0
-    """How many seconds the clock by which states expire (:class:`BackupClock`) was behind
-    ``time``."""
+    """How many seconds the backup's own clock, by which states expire, was behind Unix time.  That
+    clock stands still while no worker runs."""
     predecessors: dict[int, _Time | None] | None = None
-    """In a bucket, the earlier manifests' times, by number.  An older one not listed is a stray."""
+    """The time of each earlier manifest that is still kept, by its number, so that readers can
+    recognize strays.  Only a bucket needs this, so in a folder, it is normally None."""
     adopted_at: _Time = 0.0
-    """When the owner's root got its first sequence number, or 0.  This identifies the disk."""
+    """An ID of the disk that wrote this: the time when it got its first sequence number, or 0."""
     is_renewal: bool = False
-    """Whether it has the previous manifest's files, and only replaces patches with whole chunks."""
+    """Whether no file has changed, and this manifest only replaces patches with whole chunks."""
 
     def follows(self, number: int, time: float) -> bool:
-        """Return whether ``number`` and ``time`` identify this manifest or a predecessor."""
+        """Return whether the manifest with ``number`` and ``time`` is in this one's history."""
         if number == self.number:
             return time == self.time
         if self.predecessors is None:
@@ -164,7 +167,7 @@ class Manifest(Struct, frozen=True, omit_defaults=True):
 
     @property
     def moment(self) -> float:
-        """The state's time: ``time``, or ``owned_since`` if that is later."""
+        """The time by which a restore chooses this state.  It is never before its tenure began."""
         return max(self.time, self.owned_since)
 
     @property
@@ -199,11 +202,11 @@ class Progress(Struct, frozen=True):
     lag: float = 0.0
     sequence: _Count = 0
     keeps_days: bool = False
-    """Whether the worker's old states may expire early in a full backup (no ``backup_keep``)."""
+    """Whether the worker keeps a state for each day, the oldest of which a full backup may drop."""
 
     @property
     def has_clock(self) -> bool:
-        """Whether the record has ``time`` and ``lag``.  Those of early releases lack both."""
+        """Whether the record says when it was written, which those of early versions do not."""
         return bool(self.interval)
 
 
@@ -213,13 +216,13 @@ class DiskSequence(Struct, frozen=True):
     worker: str
     number: _Count
     adopted_at: _Time
-    """When this root got its first sequence number.  It tells one disk from another."""
+    """When the root got its first sequence number.  It serves as the disk's ID."""
     was_damaged: bool = False
-    """Whether the root's previous file with this record was damaged, so its number was lost."""
+    """Whether the sequence numbers had to start afresh, because their file was damaged."""
     is_explained: bool = False
-    """Whether a restore or an operator's choice explains why the root had no sequence number."""
+    """Whether the root began without a sequence number for a known reason, such as a restore."""
     has_replaced_files: bool = False
-    """Whether a vnode's previous manifest was from another disk of this worker, with its token."""
+    """Whether this disk has superseded a state that the same worker wrote from another disk."""
     overtaken_at: _Time | None = None
     """The time of the progress record that has revealed a clone of this disk, if one has."""
 
@@ -315,19 +318,18 @@ class Fence(NamedTuple):
 
     name: str
     stored_at: float
-    """Its modification time.  If a late PUT recreates a deleted fence, this differs."""
+    """When the bucket stored this marker object, to tell it from one that a late PUT recreates."""
 
 
 class Listed(NamedTuple):
-    """A vnode's files in the backup.  ``chunks`` and ``staged`` map names to manifest numbers."""
+    """The names in a vnode's folder in the backup: its manifests, chunks and temporary files."""
 
     manifests: list[int]
-    chunks: dict[str, int]
-    staged: dict[str, int]
-    length: int = 0
-    """How many names the store has returned."""
+    chunks: dict[str, int]  # the number of the manifest that each was stored for
+    staged: dict[str, int]  # likewise
+    length: int = 0  # how many names the store has returned
     fence: Fence | None = None
-    """The fence (an object that any pruning deletes) stored just before this listing, if any."""
+    """A marker object whose existence proves that nothing was pruned since this listing."""
 
     @property
     def newest(self) -> int:
@@ -353,7 +355,8 @@ class VnodeFolder:
         return listed
 
     def delete(self, names: Iterable[str]) -> None:
-        """Delete files in parallel.  Staged ones go first, so no paused worker publishes them."""
+        """Delete these files from the vnode's folder in the backup, in parallel."""
+        # Staged ones go first, so that no paused worker can publish them.
         for _, group in groupby(sorted(names, key=_is_staged, reverse=True), _is_staged):
             for _ in self.store.transfers.map(self.store.delete, map(self._name_of, group)):
                 pass
@@ -430,7 +433,7 @@ class BackupFolder:
         return self._read_progress(_progress_name(worker))
 
     def add_progress(self, progress: Progress, previous: Progress | None = None) -> None:
-        """Write ``progress``.  Vnodes that it does not list keep their pass from ``previous``."""
+        """Write a worker's progress record, adding the vnodes that only ``previous`` lists."""
         passes = progress.passes if previous is None else previous.passes | progress.passes
         self.store.write(_progress_name(progress.worker), seal(replace(progress, passes=passes)))
 

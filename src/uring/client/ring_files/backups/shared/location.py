@@ -1,4 +1,4 @@
-"""Tells a folder's path from a bucket's URL.  A worker can import this without either store."""
+"""Parses ``backup=`` as a folder's path or a bucket's URL, and opens the matching store."""
 
 import os
 import re
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 SCHEME = "s3://"
 _BUCKET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,254}")
 _PREFIX_BYTES_MAX = 900
-"""The longest prefix.  S3 allows 1,024 bytes for a key, which also has a chunk's name."""
+"""The longest prefix in a bucket's URL.  It leaves room for file names in S3's 1,024 bytes."""
 
 
 def is_bucket(location: str) -> bool:

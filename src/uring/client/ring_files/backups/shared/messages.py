@@ -26,7 +26,7 @@ class Open(Message, frozen=True):
     interval: float
     patterns: Patterns
     lineages: frozenset[int] = frozenset()
-    """The IDs by which the ring is known.  The backup's header must have one of them."""
+    """The unique IDs that the ring has had.  A backup with none of them is another ring's."""
     cluster: str = ""
     was_restored: bool = False
     """Whether the ring has ever belonged to another cluster."""
@@ -35,25 +35,25 @@ class Open(Message, frozen=True):
     unknown: list[int] = []
     """The vnodes for which the worker asks up to what time they are backed up."""
     owners: dict[int, Owner] = {}
-    """Each served vnode's owner, so that the child can read their manifests in parallel."""
+    """The worker, token and lease under which each of this worker's vnodes is served."""
     peer: str = ""
     """Another worker whose sequence number the child should read from the backup, or ""."""
     may_skip: dict[int, list[str]] = {}
-    """The vnodes that need no pass if unchanged, each with its files that are memory-mapped."""
+    """The vnodes that the child should test for changes, each with its memory-mapped files."""
 
 
 class Opened(Message, frozen=True):
     id: str
     complete_at: dict[int, float]
-    """For the vnodes of ``Open.unknown``, the Unix time up to which they are backed up."""
+    """For each vnode that the worker has asked about, the Unix time up to which it is backed up."""
     is_local: bool = False
     """Whether the backup is on the same file system as the storage's root."""
     unprunable: str = ""
     """Why the bucket refuses deletions, so that it cannot be pruned, or ""."""
     peer_sequence: int | None = None
-    """The sequence number of ``Open.peer``, 0 if it has none, or None if it cannot be read."""
+    """The sequence number of the other worker that was asked about: 0 if none, None if unread."""
     unchanged: dict[int, int] = {}
-    """The unchanged vnodes of ``Open.may_skip``, each with its newest manifest's number."""
+    """The vnodes that need no pass in this round, each with its newest manifest's number."""
 
 
 class Stage(Message, frozen=True):
@@ -68,7 +68,7 @@ class Stage(Message, frozen=True):
     mapped: list[str]
     """The files that the worker has mapped for writing.  Their timestamps can miss a change."""
     is_in_doubt: bool = False
-    """Whether publishing the vnode's last manifest has failed, though a late PUT may create it."""
+    """Whether the vnode's last manifest failed to publish, but may still appear by a late PUT."""
 
 
 class Staged(Message, frozen=True):
@@ -102,7 +102,7 @@ class StoreProgress(Message, frozen=True):
 
 
 class Identify(Message, frozen=True):
-    """Reads the backup's header, and needs no :class:`Open`.  The reply is :class:`Identified`."""
+    """Asks the child for the backup's header.  The reply is :class:`Identified`."""
 
 
 class Identified(Message, frozen=True):
@@ -110,20 +110,20 @@ class Identified(Message, frozen=True):
 
 
 class Download(Message, frozen=True):
-    """Downloads a vnode's files for a swap, and needs no Open.  The reply is :class:`Done`."""
+    """Asks the child to download a vnode's files from the backup.  The reply is :class:`Done`."""
 
     ring: str
     lineages: frozenset[int]
-    """The IDs by which the ring is known.  The backup's header must have one of them."""
+    """The unique IDs that the ring has had.  A backup with none of them is another ring's."""
     load: Load
     upcoming: list[Load]
-    """The loads that will follow, which the child may download in advance."""
+    """The vnodes that the worker will load next, which the child may download in advance."""
     patterns: Patterns = Patterns()
-    """The worker's patterns.  A rollback leaves the excluded files alone."""
+    """The worker's ``backup_exclude`` and ``backup_independent``.  A rollback skips the former."""
 
 
 class CheckUnlocked(Message, frozen=True):
-    """Fails if a process has a lock on one of a vnode's files.  The reply is :class:`Done`."""
+    """Asks the child to verify that no process has locked these files of a vnode."""
 
     vnode: int
     names: list[str]
@@ -142,7 +142,7 @@ class Failed(Message, frozen=True):
     steps: tuple[str, ...] = ()
     """The commands that an operator can choose from, if a clone of the disk was noticed."""
     is_refusal: bool = False
-    """Whether the request was for an order that is refused for good, so a retry would not help."""
+    """Whether the child has rejected an order permanently, so that a retry would not help."""
 
     def as_error(self) -> BackupError:
         if self.is_refusal:
@@ -151,7 +151,7 @@ class Failed(Message, frozen=True):
 
 
 class Working(Message, frozen=True):
-    """Precedes a reply any number of times, to show that the child makes progress."""
+    """A heartbeat, which the child sends while it works on a request, to show it is not hanging."""
 
     holds_database: bool
     """Whether the child has a database's lock.  The worker then kills it sooner if it hangs."""

@@ -90,7 +90,7 @@ def _find_mistake(pattern: str) -> str:
 
 INTERVAL_SECONDS = 10
 BUCKET_INTERVAL_SECONDS = 60
-"""The default interval is longer for a bucket, which charges for each request."""
+"""The default ``backup_interval`` for a bucket.  It is longer, as each request costs money."""
 INTERVAL_SECONDS_MIN = 0.1
 INTERVAL_SECONDS_MAX = 7 * 86_400
 KEEP_SECONDS_MAX = 100 * 365 * 86_400
@@ -109,7 +109,8 @@ class BackupOptions(NamedTuple):
 def check_backup_options(
     root: str, backup: Any, interval: Any, keep: Any, patterns: Patterns
 ) -> BackupOptions | None:
-    """Validate the arguments without touching the backup, whose mount could hang the start."""
+    """Validate ``FolderStorage``'s backup arguments.  Return None if it has no backup."""
+    # Do not touch the backup here: its mount could hang the start.
     if interval is not None:
         interval = check_seconds(
             "backup_interval", interval, INTERVAL_SECONDS_MIN, INTERVAL_SECONDS_MAX

@@ -22,7 +22,7 @@ _CHECKSUM_BYTES = 4
 
 
 def make_patch(file: FileIO, offsets: Iterable[int]) -> bytes:
-    """Return a patch with these blocks.  ``offsets`` must rise, as the last block can be short."""
+    """Return a patch with the file's blocks at ``offsets``, which must be in ascending order."""
     descriptor = file.fileno()
     return b"".join(
         offset.to_bytes(_OFFSET_BYTES) + os.pread(descriptor, BLOCK_BYTES, offset)

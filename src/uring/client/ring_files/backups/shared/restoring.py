@@ -71,11 +71,11 @@ from uring.utils.system.durable_files import replace_file, sync, sync_directory
 ATTEMPTS = 20
 """How often a restore retries a vnode whose state was pruned while it was being read."""
 LAST_INTACT = math.inf
-"""As the argument ``before``, this chooses the newest state with an intact manifest."""
+"""A time limit for choosing a state that means "the newest whose manifest is undamaged"."""
 
 
 class Loss(NamedTuple):
-    """Says that ``files`` files were missing when a tenure began, but are in state ``state``."""
+    """A warning that a tenure began without ``files`` files, which the state ``state`` has."""
 
     files: int
     state: int
@@ -110,7 +110,8 @@ class Choice(NamedTuple):
     good_states: Mapping[str, int] = {}
     """For each damaged database, the last kept state in which a check has found it intact."""
     passed_over: int | None = None
-    """A state that was not chosen: its time is before the limit, but its tenure began after it."""
+    """The number of a newer state that was skipped, although its files are from before the
+    requested time, because its tenure began after that time."""
 
 
 def read_states(folder: VnodeFolder) -> Iterator[Manifest | DamagedBackup]:
@@ -168,7 +169,7 @@ def list_states(folder: VnodeFolder, passes: Sequence[Pass]) -> tuple[list[Choic
 
 
 def _moment_of(manifest: Manifest) -> float:
-    """Return a state's time: ``manifest.moment``, unless its tenure begins in the future."""
+    """Return the time under which a state is listed, and by which ``--before`` chooses it."""
     return manifest.time if manifest.owned_since > time.time() else manifest.moment
 
 
@@ -191,7 +192,7 @@ def overtaken() -> BackupError:
 def too_old(
     backup: BackupFolder, found: float | None, promised: float, has_damage: bool
 ) -> BackupError:
-    """Return the error for a backup that ends at ``found``, before the ``promised`` time."""
+    """Return the error for a backup that has writes only up to ``found``, not ``promised``."""
     reach = "has no complete state" if found is None else f"ends at {local_time(found)}"
     cause = "has a damaged progress file, or is" if has_damage else "is"
     command = ring_command("recover", backup.header.ring, "--from", backup.path)
@@ -311,8 +312,8 @@ def _describe(
 
 _READ_AHEAD_CHUNKS = 32
 """How many chunks are downloaded at a time if they must be used in order.  It bounds memory."""
-_WRITE_BYTES = 1 << 16
-"""The size of each write.  After larger ones, Linux takes three times as long to apply a patch."""
+_WRITE_BYTES = 1 << 16  # after larger writes, Linux takes three times as long to apply a patch
+"""How many bytes a restore writes to a file at a time."""
 _MISMATCH = "its chunks and patches are intact, but do not give the file that was backed up"
 
 
@@ -340,7 +341,7 @@ class Reader:
         self._before = before
         self._states = states
         self.damaged_states: set[str] = set()
-        """The manifests of the earlier states in which :meth:`check` has found damaged chunks."""
+        """The paths of the older manifests that were found to need a damaged chunk."""
         self._progress, self.damaged_progress = self.backup.read_progress()
 
     @property
@@ -352,7 +353,7 @@ class Reader:
         return max((each.sequence for each in self._progress if each.worker == worker), default=0)
 
     def for_each[T](self, work: Callable[[int], T], vnodes: Collection[int]) -> dict[int, T]:
-        """Work on several vnodes at a time, if the store is remote.  An error stops them all."""
+        """Return ``work(vnode)`` for each vnode, in parallel for a bucket.  An error stops all."""
         tasks = self.backup.store.tasks
         futures: dict[int, Future[T]] = {}
         errors: list[Exception] = []
@@ -413,7 +414,7 @@ class Reader:
         self.write_ordered(self.read_ordered(vnode, order, groups), order, target)
 
     def write_ordered(self, manifest: Manifest, order: Order, target: str) -> None:
-        """Write a manifest's files into the empty folder ``target``.  Fail if space is short."""
+        """Download a manifest's files into the empty folder ``target``, if there is space."""
         folder = self.backup.vnode(manifest.vnode)
         entries = manifest.entries.values()
         size = sum(min(each.size, len(each.chunks) * CHUNK_BYTES) for each in entries)
@@ -451,7 +452,7 @@ class Reader:
         return replace(manifest, entries=entries)
 
     def _read_newest(self, folder: VnodeFolder, order: Order) -> Manifest:
-        """Return the newest manifest.  Raises BackupError if it ends before the order's time."""
+        """Return the newest manifest.  Raises BackupError if it is older than the order needs."""
         promised = order.complete_at or 0
         for is_repeated in False, True:
             if is_repeated:  # an idle vnode's time may have risen since this reader was created
@@ -464,9 +465,9 @@ class Reader:
         raise too_old(self.backup, found, promised, bool(self.damaged_progress))
 
     def check(self, vnode: int) -> tuple[Choice, list[str]]:
-        """Verify what a restore would use.  If that is the newest state, also verify the others.
+        """Verify the state of a vnode that a restore would use, and all others if it is newest.
 
-        Return the choice, and all damage.
+        Return a summary of that state, and an error text for each damage.
         """
         folder = self.backup.vnode(vnode)
         faults: dict[str, str] = {}
@@ -493,7 +494,7 @@ class Reader:
         return digest.hexdigest()
 
     def _verify(self, folder: VnodeFolder, manifest: Manifest, faults: dict[str, str]) -> list[str]:
-        """Return the damage that a restore would find."""
+        """Return an error text for each damage in a state.  ``faults`` caches chunks' errors."""
         damage = []
         for name, entry in manifest.entries.items():
             if entry.patches:
@@ -516,7 +517,7 @@ class Reader:
     def _find_damage(
         self, folder: VnodeFolder, manifest: Manifest, faults: dict[str, str]
     ) -> Iterator[str]:
-        """Yield a state's damage.  ``faults`` caches each chunk's result, so none is read twice."""
+        """Yield an error text for each bad chunk of a state.  ``faults`` caches them by chunk."""
         try:
             _paths_of(folder, manifest, os.path.realpath(folder.path))
         except DamagedBackup as error:
@@ -667,7 +668,7 @@ def activity_of(backup: BackupFolder, progress: Collection[Progress]) -> str:
 
 
 def _without_new_fields(progress: Progress) -> bytes:
-    """Encode a record without the fields that older releases lack, so all get the same hash."""
+    """Encode a progress record for hashing, with only the fields that all versions know."""
     fields = asdict(progress)
     del fields["sequence"], fields["keeps_days"]
     return seal(fields)
@@ -678,8 +679,8 @@ def silence_needed(
 ) -> float:
     """Return how many seconds without a new progress record prove that no worker is running.
 
-    That depends on their intervals.  A removed worker's record stays, so only those workers count
-    that wrote some vnode's newest manifest.
+    That depends on the backup intervals of the workers that wrote the vnodes' newest manifests.
+    ``usual_interval`` is assumed for a worker whose record has none.
     """
     waits = {
         each.worker: max(SILENT_SECONDS, SILENT_INTERVALS * (each.interval or usual_interval))

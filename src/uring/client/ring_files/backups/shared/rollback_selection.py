@@ -19,7 +19,7 @@ class Tree(NamedTuple):
     is_database: Callable[[str], bool] = lambda path: False
     """Tells whether one of ``files`` is a database.  It may read the file, so call it sparingly."""
     others: Set[str] = frozenset()
-    """Links, special files, and excluded or unreadable folders.  A swap never moves them."""
+    """The paths that a swap never moves: links, special files, excluded or unreadable folders."""
 
     @classmethod
     def of(cls, manifest: Manifest) -> Tree:
@@ -44,7 +44,7 @@ class Selection(NamedTuple):
 
     @classmethod
     def of(cls, order: Order, groups: Patterns) -> Selection:
-        """Return what an order replaces.  Unlike a rollback, a recovery includes excluded files."""
+        """Return which files an order replaces.  Only a rollback spares the excluded files."""
         return cls(order.files, groups if order.kind == "rollback" else Patterns())
 
     def includes(self, path: str) -> bool:
@@ -58,7 +58,7 @@ class Selection(NamedTuple):
         return Tree(selected & wanted.files, folders, wanted.is_database)
 
     def outgoing(self, current: Tree, incoming: Tree) -> set[str]:
-        """Return the paths to set aside.  A folder stays as long as anything in it does."""
+        """Return the ``current`` paths that are set aside to make way for the ``incoming`` ones."""
         selected = self._select(current, incoming)
         return selected - _parents(current.paths - selected)
 
@@ -70,9 +70,9 @@ class Selection(NamedTuple):
         return (staying & (incoming.paths | leaders)) - shared_folders
 
     def find_companions(self, current: Tree, wanted: Tree) -> dict[str, str]:
-        """Map each unselected file of the set to a selected one that it seems to belong to.
+        """Find the files that a rollback would leave, although it replaces a related file.
 
-        Two files belong together if one's name is the other's plus a suffix, like ``7.duckdb.wal``.
+        Map each to that file.  Related names differ by a suffix, like ``7.dat`` and ``7.dat.wal``.
         """
 
         def is_in_set(path: str) -> bool:
@@ -117,6 +117,6 @@ def _parents(paths: Set[str]) -> set[str]:
 
 
 def _stems_of(path: str) -> Iterator[str]:
-    """Yield the path cut off before each punctuation mark in its name: ``7`` for ``7.wal``."""
+    """Yield the paths that this one extends by a suffix: ``7`` and ``7.db`` for ``7.db.wal``."""
     ends = range(path.rfind("/") + 2, len(path))
     return (path[:end] for end in ends if not path[end].isalnum())

@@ -47,7 +47,7 @@ class Store(ABC):
     """
 
     is_remote = False
-    """Whether each request takes time and costs money."""
+    """Whether the store is a bucket, where each request takes time and costs money."""
     has_late_writes = False
     """Whether a write that has timed out can still take effect, at any later time."""
     remember_seconds = 0.0
@@ -62,11 +62,12 @@ class Store(ABC):
     def __init__(self, location: str, heartbeat: Callable[[], None], threads: int) -> None:
         self.location = location
         self.heartbeat = heartbeat
+        # Its size also bounds the memory for chunks.
         self.transfers = Pool(threads, heartbeat, backlog=threads // 2)
-        """The threads that transfer single files.  Their number also bounds the memory for
-        chunks."""
+        """The thread pool that reads, writes and deletes single files of the backup."""
+        # These wait for transfers, so they need a pool of their own.
         self.tasks = Pool(threads, heartbeat, backlog=threads // 2)
-        """The threads for work on a whole vnode.  They are separate, as they wait for transfers."""
+        """The thread pool for jobs that cover a whole vnode, such as a download."""
         self.cleanups = Pool(threads // 4, heartbeat, backlog=SIZE_MAX)
         """The threads for pruning, which nothing waits for."""
 
@@ -104,7 +105,7 @@ class Store(ABC):
 
     @abstractmethod
     def check_publishing(self) -> None:
-        """Raise BackupError unless :meth:`create` works.  A success is remembered."""
+        """Raise BackupError unless the store can create a file only if it does not exist yet."""
 
 
 # -- a folder, which publishes with link() ---------------------------------------------------------
@@ -219,7 +220,7 @@ class FolderStaging:
         self._path = store.path_of(folder)
         self._number = number
         self._staged: dict[str, str] = {}
-        """The temporary path of each file, by its final name.  The manifest comes last."""
+        """The temporary path of each staged chunk, and lastly the manifest, by its final name."""
 
     def add_chunk(self, name: str, data: bytes) -> None:
         self._staged[name] = self._write(data)
@@ -243,7 +244,6 @@ class FolderStaging:
             sync_directory(self._path)
 
     def discard(self) -> None:
-        """Delete whatever is still staged, so that a failing pass cannot fill the disk."""
         for path in self._staged.values():
             with suppress(OSError):  # a later pruning deletes it
                 os.unlink(path)
@@ -328,7 +328,7 @@ class Pool:
         return self.result(self.submit(call))
 
     def map[T, R](self, call: Callable[[T], R], items: Iterable[T]) -> Generator[R]:
-        """Yield the results in order.  Closing the generator cancels or awaits the other calls."""
+        """Run ``call`` on the items in parallel, and yield the results in order."""
         pending: deque[Future[R]] = deque()
         limit = _RESULTS_PER_THREAD * self._threads
         try:

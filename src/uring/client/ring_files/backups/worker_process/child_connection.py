@@ -32,9 +32,9 @@ from uring.utils.runtime.monkey_patching import for_threads
 
 PROGRAM = "uring.client.ring_files.backups.copier"
 DATABASE_SECONDS = 2.0
-"""How long the child may be silent while it has a database's lock, which can block writers."""
+"""How long the child may send no heartbeat while it locks a database, before it is killed."""
 STALL_SECONDS = 30.0
-"""How long the child may be silent while it has no lock, before the worker kills it."""
+"""How long the child may send no heartbeat before the worker kills it."""
 EXIT_SECONDS = 1.0
 _DECODER: msgspec.json.Decoder[Reply] = msgspec.json.Decoder(Reply)
 
@@ -129,7 +129,7 @@ _POLL_SECONDS = 0.002
 
 
 class Process:
-    """Runs ``python -m module``, which must close inherited descriptors.  Raises OSError."""
+    """Starts ``python -m module`` from any thread.  The module must close inherited descriptors."""
 
     def __init__(self, module: str, arguments: Iterable[object], standard_input: int) -> None:
         python = interpreter()

@@ -125,7 +125,7 @@ class FolderSource:
 KEEP_SECONDS = 30.0
 OUTCOMES_MAX = 16
 NAMES_LENGTH = 16_000
-"""How many characters of set-aside files' names a report lists, so that it stays small."""
+"""The most characters of file names in a rollback's report of what it has set aside."""
 
 
 class Outcomes:

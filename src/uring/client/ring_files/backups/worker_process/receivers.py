@@ -17,7 +17,7 @@ from uring.errors import UringError
 POLL_SECONDS = 0.1
 SLOW_POLL_SECONDS = 1.0
 START_SECONDS = 10.0
-"""How long a move waits for its target to open the backup, before that is reported."""
+"""How long a move can wait for its target to open the backup before it counts as stuck."""
 
 
 def writes_to(report: WorkerReport | None, backup: str) -> bool:
@@ -57,7 +57,7 @@ class Receivers:
         return POLL_SECONDS if waited < START_SECONDS else SLOW_POLL_SECONDS
 
     async def review(self, session: Session) -> None:
-        """Find out which backup the targets of waiting moves use, from their status reports."""
+        """Check whether the workers to which vnodes are due to move use this worker's backup."""
         now = self._resources.runtime.seconds()
         targets = _find_targets(session)
         self._confirmed = {it: self._confirmed[it] for it in targets if it in self._confirmed}
