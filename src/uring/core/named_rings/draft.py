@@ -168,7 +168,7 @@ class Draft:
             )
 
     def place(self) -> None:
-        """Balance the targets among the workers, and give each unowned vnode to its target."""
+        """Balance the targets among the workers, and give each new vnode to its target."""
         targets = array("H", [vnode.target for vnode in self.vnodes])
         shares = [NodeShare(it.slot, it.weight) for it in self.members.values() if it.weight]
         rearrange(targets, Counter(targets), shares, replicas=1)

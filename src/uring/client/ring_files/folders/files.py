@@ -85,7 +85,9 @@ def has_files(folder: str) -> bool:
 
 
 def remove_folder(folder: str) -> None:
-    """Delete a folder, except for what another program keeps adding.  Raises UnsupportedFile.
+    """Delete a folder, but give up without an error if another program keeps adding files.
+
+    Raises UnsupportedFile if it finds a symbolic link or a special file.
 
     The caller must sync the folder's parent.
     """
