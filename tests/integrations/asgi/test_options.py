@@ -161,5 +161,6 @@ class RequestKeyTests(RouterTestCase):
 
     async def test_djangos_script_name_is_a_root_path(self):
         settings = SimpleNamespace(configured=True, FORCE_SCRIPT_NAME="/shop/")
-        self.enterContext(patch("django.conf.settings", settings))
+        # On Python 3.15, patch() inspects the original, which would load Django's lazy settings.
+        self.enterContext(patch.dict("django.conf.__dict__", settings=settings))
         await self.assertRoot(self.application("a"), "/shop")
