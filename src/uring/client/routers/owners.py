@@ -27,7 +27,7 @@ class Peer(NamedTuple):
 
 
 class Identity(NamedTuple):
-    """What this worker presents to authenticate itself when it connects to another worker."""
+    """The credentials that this worker presents when it connects to another worker."""
 
     group: str
     """The name of the router or of the ring."""

@@ -36,7 +36,7 @@ class _Unsettled(Exception):
 
 
 class Settings(NamedTuple):
-    """What the result of a pass depends on, apart from the files and the backup."""
+    """The inputs of a pass, apart from the files and the backup."""
 
     exclude: tuple[str, ...]
     mapped: list[str]

@@ -253,7 +253,7 @@ def _by_digest(names: Iterable[str]) -> dict[str, str]:
 
 
 class OwnedVnode:
-    """What the child keeps between a vnode's passes, until its owner's token or lease changes."""
+    """The child's state between a vnode's passes, kept until the owner's token or lease changes."""
 
     def __init__(
         self,

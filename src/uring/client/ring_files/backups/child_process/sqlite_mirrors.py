@@ -69,7 +69,7 @@ class UnusableMirror(OSError):
 
 
 class _Applied(NamedTuple):
-    """What a mirror contains: one version of the database's file, plus the start of its log."""
+    """A mirror's contents: one version of the database's file, plus the start of its log."""
 
     version: tuple[int, ...]
     log_size: int

@@ -57,7 +57,7 @@ class Store(ABC):
     page_names = math.inf
     """The most names that one listing request returns."""
     advice: str
-    """What an error message tells the operator to check if the backup is not found."""
+    """The advice for the operator in an error message, if the backup is not found."""
 
     def __init__(self, location: str, heartbeat: Callable[[], None], threads: int) -> None:
         self.location = location
