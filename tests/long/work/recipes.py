@@ -190,7 +190,6 @@ async def try_routes(rest, url):
     """Use each route once, and a client of the engine at ``url``.  Yield what is wrong."""
     async with Client(url) as client:
         await _fill(client, 300)
-        await rest.insist("GET", "/kv/any")
         post, slow = partial(rest.send, "POST"), {"rate": 1, "per": 3600}
         steps = [
             (await post("/assignments/few/add", item="a"), (200, {"name": "a", "changed": True})),
