@@ -132,6 +132,17 @@ class FloorTests(SynchronousTestCase):
         self.assertTrue(answers[0].alive)
         self.assertTrue(self.node.engine.is_current())
 
+    def test_reads_wait_for_the_increase_so_that_a_node_that_has_answered_is_current(self):
+        answers = self.harness.query(Range(b"k"))
+        caught_up = self.node.engine.catch_up()
+        self.harness.settle()
+        self.assertEqual(answers, [])
+        self.assertNoResult(caught_up)
+        self.raise_version()
+        self.assertEqual([each.count for each in answers], [0])
+        self.successResultOf(caught_up)
+        self.assertTrue(self.node.engine.is_current())
+
     def test_a_peer_below_the_floor_is_refused_although_it_supports_the_stored_version(self):
         check = self.node.admission.check
         self.assertEqual(check(hello(2, cluster_version=FLOOR - 1)).code, "level")

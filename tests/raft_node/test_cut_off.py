@@ -6,7 +6,7 @@ from tests.support.node_harness import ELECTION, TICK
 from uring.core.engine.callbacks import Retryable
 from uring.core.keyspace.commands import DeleteRange, Once, Revoke, RevokeWithin
 from uring.errors import NoLeader, OutcomeUnknown
-from uring.raft_node import engine
+from uring.raft_node.members import cluster_version
 from uring.raft_node.peers.messages import Forward
 from uring.raft_node.raft.messages import Heartbeat, ReadIndex
 
@@ -15,7 +15,7 @@ class CutOffTests(NodeTestCase):
     """A follower that hears its leader, but gets no answers."""
 
     def setUp(self):
-        self.patch(engine, "FLOOR", 1)  # the follower has applied no entry with a cluster version
+        self.patch(cluster_version, "FLOOR", 1)  # the follower has applied no version yet
         self.follower = self.harness(bootstrap=False)
         self.follower.directory.set_cluster_id(b"c" * 16)
         self.wait(TICK)

@@ -25,9 +25,9 @@ from uring.core.keyspace.commands import (
 from uring.core.keyspace.keys import AUTH
 from uring.core.recipes.locks import lock_key
 from uring.errors import DiskFull
-from uring.raft_node import engine
 from uring.raft_node.maintenance import headroom
 from uring.raft_node.maintenance.disk_space import CHECK_SECONDS, grows
+from uring.raft_node.members import cluster_version
 from uring.raft_node.peers.messages import Report
 from uring.raft_node.raft.messages import Heartbeat
 from uring.raft_node.store import leveldb
@@ -340,7 +340,7 @@ class ReserveTests(NodeTestCase):
 
     def test_leader_without_space(self) -> None:
         """A follower refuses what its leader's disk cannot take, until that says otherwise."""
-        self.patch(engine, "FLOOR", 1)  # the follower has applied no entry with a cluster version
+        self.patch(cluster_version, "FLOOR", 1)  # the follower has applied no version yet
         harness = self.harness(bootstrap=False)
         harness.node.admission.clusters[2] = b"c" * 16
         harness.node.peers.receive(2, [Heartbeat(to=1, from_=2, term=1)])

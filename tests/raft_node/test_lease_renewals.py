@@ -21,12 +21,10 @@ from uring.core.keyspace.commands import (
 from uring.core.keyspace.keys import AUTH
 from uring.core.keyspace.leases import ID_END
 from uring.errors import BadRequest, Forbidden, NoLeader, OutcomeUnknown, Overloaded
-from uring.raft_node import engine
-from uring.raft_node.members import bootstrap
+from uring.raft_node.members import bootstrap, cluster_version
 from uring.raft_node.members.cluster_version import VERSION, ClusterVersion
 from uring.raft_node.peers.codec import decode_messages, encode_messages
 from uring.raft_node.peers.messages import RenewalReply, RenewalRequest
-from uring.raft_node.requests import availability
 from uring.raft_node.requests.availability import Availability
 from uring.raft_node.requests.lease_renewals import Pacing
 
@@ -298,7 +296,7 @@ class UpgradeTests(RenewalTestCase):
         """An end that follows the increase in the log has no effect, and is proposed again."""
         self.patch(bootstrap, "VERSION", 3)
         waiting = self.patch(ClusterVersion, "propose_increase", lambda *arguments: None)
-        with patch.object(engine, "FLOOR", 3), patch.object(availability, "FLOOR", 3):
+        with patch.object(cluster_version, "FLOOR", 3):
             self.begin(1)  # stores a lease under the old rules
         self.pass_time(1.5)
         waiting.restore()

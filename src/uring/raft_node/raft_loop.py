@@ -106,6 +106,8 @@ class RaftLoop:
         if (
             runner.is_running
             and not context.installing
+            # A node counts as up to date once it has answered a read.
+            and not self.components.cluster_version.is_below_floor
             and (reads := self.components.reads.ready(applied))
         ):
             self.components.queries.run_all(reads)

@@ -22,7 +22,6 @@ from twisted.internet.defer import Deferred, fail
 from uring.errors import NoLeader, NotMember, Unavailable
 from uring.raft_node.context import Context
 from uring.raft_node.members.admission import Admission
-from uring.raft_node.members.cluster_version import FLOOR
 from uring.raft_node.peers.messages import (
     AdminReply,
     AdminRequest,
@@ -109,8 +108,7 @@ class Availability:
         is_alone = raft.is_leader and raft.conf_state.voters == (context.id,)
         allowed = math.inf if is_alone else elections * context.settings.election
         is_new = context.clock.seconds() - self.reads.caught_up_at < allowed
-        is_upgraded = context.directory.state.cluster_version >= FLOOR
-        return is_new and is_upgraded and self.is_member and not context.installing
+        return is_new and self.is_member and not context.installing
 
     def has_caught_up(self) -> bool:
         """Return whether this node has been up to date at any time since it started."""
