@@ -178,16 +178,23 @@ func leases() figures {
 	return figures{"lost": float64(lost.Load())}
 }
 
+// firstPage lists one page, for which the server counts all keys.
+func firstPage() figures {
+	var all calls
+	client, began := connect(connections)[0], time.Now()
+	all.make(func(ctx context.Context) {
+		must(client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithLimit(pageKeys)))
+	})
+	return all.since(began)
+}
+
 // verify lists all keys in pages, and compares each with what was stored.
 func verify() figures {
 	client, began, ctx := connect(connections)[0], time.Now(), context.Background()
-	start, count, result := prefix, 0, figures{}
+	start, count := prefix, 0
 	for more := true; more; {
 		end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix))
 		page := must(client.Get(ctx, start, end, clientv3.WithLimit(pageKeys)))
-		if count == 0 {
-			result["first_page"] = time.Since(began).Seconds()
-		}
 		if page.Count != int64(*keys-count) {
 			log.Fatal("a page has the count ", page.Count, " in place of ", *keys-count)
 		}
@@ -204,14 +211,13 @@ func verify() figures {
 	if count != *keys {
 		log.Fatal(count, " keys were listed")
 	}
-	result["seconds"] = time.Since(began).Seconds()
-	return result
+	return figures{"seconds": time.Since(began).Seconds()}
 }
 
 func main() {
 	rand.New(rand.NewSource(1)).Read(noise)
 	run(map[string]func() figures{
-		"fill": fill, "steady": steady, "leases": leases, "verify": verify,
+		"fill": fill, "steady": steady, "leases": leases, "page": firstPage, "verify": verify,
 		"put": func() figures { return repeat(putOne) },
 		"get": func() figures { return repeat(getOne) },
 	})

@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from bench.capacity.loads import Loads
-from bench.capacity.nodes import Node
+from bench.capacity.nodes import Node, UringNode
 from bench.cluster import cpu_seconds_of, megabytes_of
 
 Rows = Iterator[tuple[str, float]]
@@ -60,9 +60,7 @@ def measure(new_node: Callable[[int], Node], loads: Loads, backup: Path) -> Rows
             node.discard()
             yield "restore, seconds", seconds_of(lambda: restored.restore(backup))
             restored.start()
-            listing = loads.run("verify", [restored])
-        yield "first page of a listing, with its count, seconds", listing["first_page"]
-        yield "listing and comparing all restored keys, seconds", listing["seconds"]
+            yield from _list(restored, loads)
         yield "peak memory of a node, without mapped files, MB", max(samples)
     finally:
         for each in nodes:
@@ -96,3 +94,11 @@ def _copy(node: Node, member: Node, loads: Loads, backup: Path) -> Rows:
         seconds = seconds_of(lambda: node.back_up(backup))
     yield "backup, beside 500 writes a second, seconds", seconds
     yield "longest write during the backup, seconds", writes["longest"]
+
+
+def _list(node: Node, loads: Loads) -> Rows:
+    yield "first page of a listing, with its count, seconds", loads.run("page", [node])["seconds"]
+    # etcd counts the remaining keys again for each page, so its listing can take an hour.
+    if isinstance(node, UringNode):
+        listing = loads.run("verify", [node])
+        yield "listing and comparing all restored keys, seconds", listing["seconds"]
