@@ -16,7 +16,6 @@ from tests.client.ring_files.backups.support import (
     DAY,
     HOUR,
     NO_SPACE,
-    RING,
     BackupTestCase,
     Machine,
     failing,
@@ -24,13 +23,10 @@ from tests.client.ring_files.backups.support import (
 from tests.client.ring_files.folders.support import content, fill
 from uring.cli.rings.restore.target import filling
 from uring.client.named_rings.errors import BackupError, CopiedDisk
-from uring.client.named_rings.storage import Load
 from uring.client.ring_files.backups.child_process import identity
 from uring.client.ring_files.backups.shared.format import BackupFolder, Owner
-from uring.client.ring_files.backups.shared.messages import Download, StoreProgress
+from uring.client.ring_files.backups.shared.messages import StoreProgress
 from uring.client.ring_files.folders.root import RECORD_NAME, is_sequence_name
-from uring.client.ring_files.folders.swapping import Swap
-from uring.core.recipes.rings.orders import Order
 from uring.core.recipes.worker_reports import BackupReport
 from uring.utils.inputs.local_time import local_time
 from uring.utils.system import durable_files
@@ -245,14 +241,6 @@ class AdoptionTests(SequenceTestCase):
         self.assertIn("has found no sequence number", self.notice_of(snapshot))
         self.clock.advance(7 * DAY)
         self.assertEqual(self.notice_of(snapshot), "")
-
-    def test_loaded_files_cause_no_notice_although_a_new_cluster_repeats_the_token(self):
-        successor = self.new_disk()
-        Swap(str(successor.root), 1).prepare()
-        load = Load(1, 1, Order(self.reader().backup.header.id))
-        successor.ask(Download(RING, successor.opening.lineages, load, []))
-        successor.back_up({"x": b"old"})
-        self.assertEqual(self.notice_of(successor), "")
 
     def test_restored_files_cause_no_notice(self):
         restored = self.new_disk()

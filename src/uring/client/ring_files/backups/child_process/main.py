@@ -116,8 +116,6 @@ class Copier:
         self._staged: ManifestWriter | None = None
         self._vnodes: dict[int, OwnedVnode] = {}
         self._idle_checks: dict[int, IdleCheck] = {}
-        self._loaded: set[int] = set()
-        """The vnodes that this child has downloaded from the backup."""
         self._publishing: dict[int, Future[None]] = {}
         self._progress: list[Progress] = []
         self._progress_read_at = -math.inf
@@ -149,7 +147,6 @@ class Copier:
                 case Identify():
                     return self._downloader.identify()
                 case Download():
-                    self._loaded.add(request.load.vnode)
                     return self._downloader.download(request)
                 case CheckUnlocked():
                     return self._check_unlocked(request)
@@ -316,7 +313,7 @@ class Copier:
             vnode.last_resort,
             self._sequence.adopted_at,
         )
-        if capture.replaces_other_disk and request.vnode not in self._loaded:
+        if capture.replaces_other_disk:
             self._sequence.note_replaced_files()
         manifest = capture.run()
         if writer.previous is None or _must_publish(request, manifest, writer.previous):
