@@ -8,6 +8,9 @@ import sys
 from contextlib import chdir
 from unittest import SkipTest, mock
 
+import click
+
+from tests.cli.command_tree import all_commands
 from tests.cli.work_support import SLEEP, WorkTestCase
 from tests.platforms.features import needs_procfs
 from tests.selection import slow
@@ -24,6 +27,24 @@ found = [os.environb[name.encode()].decode() for name in sys.argv[1:]]
 journal = os.open(os.environ["JOURNAL"], os.O_WRONLY | os.O_APPEND)
 os.write(journal, f"{json.dumps(found)}\\n".encode())
 """
+OWN_RULES = {
+    "up": 'it requires "--" even before a command without options',
+    "doctor": "it runs nothing, and takes all words after the first as a node's options",
+}
+"""The commands that take another command line, but are exempt from the rule for "--"."""
+
+
+def commands_with_trailing_words():
+    """Map each command that takes another command line to sample values for its other arguments.
+
+    The search ignores the command's class, because forgetting RunsCommand is the mistake to catch.
+    """
+    found = {}
+    for name, command in all_commands().items():
+        arguments = [each for each in command.params if isinstance(each, click.Argument)]
+        if any(each.name == "command" or each.type is click.UNPROCESSED for each in arguments):
+            found[name] = ["x" for each in arguments if each.required and each.nargs == 1]
+    return found
 
 
 @slow
@@ -69,10 +90,13 @@ class InputTests(WorkTestCase):
         self.assertEqual(self.client.all_partitions(), [])
 
     def test_options_after_the_command_need_a_separator_before_it(self):
-        kinds = (("work", kind) for kind in ("items", "partitions", "timers"))
-        for words in (*kinds, ("lock",), ("elect",), ("run",), ("cron", "job")):
+        found = commands_with_trailing_words()
+        self.assertLess(OWN_RULES.keys(), found.keys())
+        for name in sorted(found.keys() - OWN_RULES.keys()):
+            words = *name.split(), *found[name]
             for command in (("echo", "a", "--timeout", "5", "b"), ("sh", "-x")):
-                self.assertIn('write "--" before', self.uring(*words, "x", *command, code=2))
+                output = self.uring(*words, *command, code=2)
+                self.assertIn('write "--" before', output, f"uring {name} printed: {output}")
 
     def test_script_that_cannot_start_is_reported_with_the_cause(self):
         script = self.log.with_name("crlf.sh")
