@@ -51,10 +51,6 @@ def is_incidental(name: str) -> bool:
     return name.startswith(".") or name == "lost+found"
 
 
-def is_vacant(folder: str) -> bool:
-    return all(map(is_incidental, os.listdir(folder)))
-
-
 def walk(folder: str) -> Iterator[tuple[str, os.stat_result]]:
     """Yield ``folder`` and everything in it, parents first.  Raises UnsupportedFile."""
     pending = [folder]
