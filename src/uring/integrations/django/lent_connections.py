@@ -4,7 +4,6 @@ This lets the caller time out if the database does not respond.  It also works i
 Django refuses to run queries.
 """
 
-import asyncio
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -19,6 +18,7 @@ from uring.integrations.django.databases import bypass_pool, unpooled
 from uring.integrations.django.job_connections import call_and_clean_up, pool_of
 from uring.integrations.private_parts import DEC_THREAD_SHARING, INC_THREAD_SHARING
 from uring.integrations.sql.bounded_calls import LateCall
+from uring.utils.runtime.asyncio import AsyncioRuntime
 
 _hanging: dict[str, LateCall] = {}
 """The last call that timed out, for each database alias."""
@@ -92,17 +92,10 @@ def _borrowed(using: str) -> Iterator[None]:
     try:
         yield
     finally:
-        is_main = threading.current_thread() is threading.main_thread() and not _is_async()
+        is_async = AsyncioRuntime().current_loop() is not None
+        is_main = threading.current_thread() is threading.main_thread() and not is_async
         if is_new and not is_main and connections[using].connection is not None:
             call_in_thread(using, connections[using].close)
-
-
-def _is_async() -> bool:
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        return False
-    return True
 
 
 class _Loan[T]:
