@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 import msgspec
+from attrs import define, field
 
 from uring.cli.command_under_lock import Holder, KilledWhilePaused, Output
 from uring.cli.exit_codes import BY_SIGNAL, Stop
@@ -69,22 +70,17 @@ class CommandFailed(Exception):
     """The command could not be started, or has exited with an error."""
 
 
+@define(eq=False)
 class CommandJob:
     """Turns a command's exit into a job's result.
 
     :param execute: Runs the command with the given variables, and returns its exit code.
     """
 
-    def __init__(
-        self,
-        program: str,
-        execute: Callable[[Any, dict[str, str], Output], int],
-        keep_output: bool,
-    ) -> None:
-        self._program = program
-        self._execute = execute
-        self._keep_output = keep_output
-        self._is_stopping = False
+    _program: str
+    _execute: Callable[[Any, dict[str, str], Output], int]
+    _keep_output: bool
+    _is_stopping: bool = field(default=False, init=False)
 
     def attach(self, worker: Any, name: str, interrupts: bool = False) -> None:
         """Make signals stop ``worker``, and print its log messages after ``name``.

@@ -22,6 +22,8 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
+from attrs import define, field
+
 from uring.client.named_rings import rules
 from uring.client.named_rings.resources import LocalVnodes, Session
 from uring.client.workers.channel import (
@@ -75,25 +77,18 @@ class TransferService:
         await IncomingTransfer(self._vnodes, session, parties, channel, self._attempts).run()
 
 
+@define(eq=False)
 class IncomingTransfer:
     """One incoming transfer, from a sender that has been authenticated."""
 
-    def __init__(
-        self,
-        vnodes: LocalVnodes,
-        session: Session,
-        parties: Parties,
-        channel: Channel,
-        attempts: dict[int, tuple[int, int]],
-    ) -> None:
-        self._vnodes = vnodes
-        self._session = session
-        self._parties = parties
-        self._channel = channel
-        self._attempts = attempts
-        self._generations: dict[int, int] = {}
-        self._failed: dict[int, str] = {}
-        """The reason for each vnode that was refused, or whose storage call has failed."""
+    _vnodes: LocalVnodes
+    _session: Session
+    _parties: Parties
+    _channel: Channel
+    _attempts: dict[int, tuple[int, int]]
+    _generations: dict[int, int] = field(factory=dict, init=False)
+    _failed: dict[int, str] = field(factory=dict, init=False)
+    """The reason for each vnode that was refused, or whose storage call has failed."""
 
     async def run(self) -> None:
         vnodes = self._vnodes

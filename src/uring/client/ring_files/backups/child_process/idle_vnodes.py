@@ -18,6 +18,8 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
+from attrs import define, field
+
 from uring.client.ring_files.backups.child_process.capture import SETTLED_SECONDS
 from uring.client.ring_files.backups.child_process.manifests import OwnedVnode
 from uring.client.ring_files.backups.child_process.sqlite_copies import read_log_version
@@ -43,27 +45,20 @@ class Settings(NamedTuple):
     adopted_at: float
 
 
+@define(eq=False)
 class IdleCheck:
     """Tells whether a vnode has changed since its last pass, by a hash of its files' statuses."""
 
-    def __init__(
-        self,
-        folder: str,
-        vnode: int,
-        owned: OwnedVnode,
-        store: Store,
-        heartbeat: Callable[[], None],
-    ) -> None:
-        self.number = 0
-        """The number of the vnode's newest manifest, as of its last pass."""
-        self._folder = folder
-        self._vnode = vnode
-        self._owned = owned
-        self._store = store
-        self._heartbeat = heartbeat
-        self._fingerprint: bytes | None = None
-        self._idle_until = 0.0
-        """Until when the vnode needs no pass if its files stay unchanged, in monotonic time."""
+    _folder: str
+    _vnode: int
+    _owned: OwnedVnode
+    _store: Store
+    _heartbeat: Callable[[], None]
+    number: int = field(default=0, init=False)
+    """The number of the vnode's newest manifest, as of its last pass."""
+    _fingerprint: bytes | None = field(default=None, init=False)
+    _idle_until: float = field(default=0.0, init=False)
+    """Until when the vnode needs no pass if its files stay unchanged, in monotonic time."""
 
     def is_idle(self, settings: Settings) -> bool:
         """Return whether the vnode is unchanged since its last pass, and so needs no new one."""
