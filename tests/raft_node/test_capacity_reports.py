@@ -32,6 +32,10 @@ class MeterTests(SynchronousTestCase):
             self.meter.acknowledged(b"\x02k", 0, 1000, now)
         self.assertEqual(self.meter.progress(self.database, 2), SnapshotProgress(1000, 4000, 6))
 
+    def test_a_stalled_transfer_has_no_time_left(self):
+        self.meter.acknowledged(b"\x02k", 0, 1000, 2)
+        self.assertEqual(self.meter.progress(self.database, 20), SnapshotProgress(1000, 4000, None))
+
     def test_a_follower_that_restarts_begins_at_zero(self):
         self.meter.acknowledged(b"\x02m", 0, 5000, 1)
         self.meter.acknowledged(b"", 0, 5000, 50)

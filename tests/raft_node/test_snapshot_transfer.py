@@ -80,6 +80,39 @@ class TransferTestCase(SynchronousTestCase):
 
 
 @slow
+class SmallDiskTests(TransferTestCase):
+    """The newcomer's disk is full after a part of the snapshot, and has room again without it."""
+
+    def setUp(self):
+        super().setUp()
+        self.received = self.newcomer.directory.path / "db.new"
+        while self.chunks < 5:
+            self.pass_time(0.1)
+        self.free = 0
+        self.patch(SnapshotWriter, "abort", self.freeing(SnapshotWriter.abort))
+        while self.received.exists():
+            self.pass_time(0.1)
+
+    def freeing(self, abort):
+        def abort_and_free(writer):
+            abort(writer)
+            self.free = RESERVE
+
+        return abort_and_free
+
+    def test_the_next_attempt_waits_ten_times_as_long_as_the_failed_one_took(self):
+        self.pass_time(3)
+        self.assertFalse(self.received.exists())
+        self.pass_time(30)
+        self.complete()
+
+    def test_the_next_attempt_does_not_wait_once_the_disk_has_more_room(self):
+        self.free = 2 * RESERVE
+        self.pass_time(3)
+        self.assertTrue(self.received.exists())
+
+
+@slow
 class ProgressTests(TransferTestCase):
     def progress(self):
         return self.leader.node.engine.cluster()[1].get("snapshot")

@@ -47,6 +47,11 @@ class SnapshotTests(SynchronousTestCase):
         self.assertEqual(kinds(leader, disk_free=5 * GIB, snapshot=snapshot), [])
         self.assertEqual(kinds(leader, disk_free=3 * GIB, snapshot=snapshot), [Kind.SNAPSHOT_ROOM])
 
+    def test_a_nearly_full_disk_is_told_the_size_of_the_snapshot_that_it_needs(self):
+        self.assertEqual(kinds({"snapshot_bytes": GIB}, disk_free=2**20), [Kind.DISK_FULL])
+        found = kinds(disk_free=2**20, snapshot=progress(0, GIB))
+        self.assertIn(Kind.SNAPSHOT_ROOM, found)
+
     def test_a_single_node_needs_no_room_for_a_snapshot(self):
         alone = line(1, age=0.0, snapshot_bytes=16 * GIB, disk_free=5 * GIB)
         self.assertEqual(findings([answer(1, alone)]), [])

@@ -28,11 +28,12 @@ def snapshot_text(progress: Mapping[str, Any]) -> str:
 def check_snapshot_room(cluster: Cluster, member: MemberView) -> Finding | None:
     """Report a member that would refuse a snapshot, which it must store beside its own data."""
     free, total, reserve = disk_space(member)
-    # A disk that is nearly full has a finding of its own.
-    if free < 0 or is_nearly_full(free, total, reserve) or len(cluster.members) == 1:
+    if free < 0 or len(cluster.members) == 1:
         return None
     if progress := member.snapshot:
         size = progress["total_bytes"] - progress["sent_bytes"]
+    elif is_nearly_full(free, total, reserve):  # that has a finding of its own
+        return None
     else:
         # A member that lags behind has less data than it would get.  0.20.0 has no estimate.
         sender = (cluster.leader or member).latest

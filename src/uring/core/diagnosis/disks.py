@@ -52,12 +52,13 @@ def check_space(member: MemberView) -> Finding | None:
 
 
 def _check_quota(member: MemberView) -> Finding | None:
-    if faults := _quota_faults(member):
-        work, advice = _state_of_headroom(float(member.latest.get("headroom_used", 1)))
-        evidence = [*faults, work, "it accepts new data again below 90 % of the quota"]
-        return Finding(Kind.DISK_FULL, member.name, "its quota is used up", evidence, advice)
     quota = int(member.latest.get("quota", 0))
     used = int(member.latest.get("data_bytes", -1))
+    if faults := _quota_faults(member):
+        work, advice = _state_of_headroom(float(member.latest.get("headroom_used", 1)))
+        usage = f"it has {used / MIB:.0f} MiB, and accepts new data again below 90 % of the quota"
+        evidence = [*faults, work, usage]
+        return Finding(Kind.DISK_FULL, member.name, "its quota is used up", evidence, advice)
     if not quota or used < QUOTA_SHARE * quota:
         return None
     evidence = [

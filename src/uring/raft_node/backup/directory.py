@@ -200,8 +200,8 @@ class Archive:
         free = shutil.disk_usage(self.path).free
         if free - wanted < self.reserve:
             raise NoRoom(
-                f"{self.path}: {free >> 20} MiB are free, {wanted >> 20} are needed beside the "
-                f"reserve of {self.reserve >> 20}: make room, or keep fewer (--backup-keep)"
+                f"{self.path}: {free >> 20} MiB are free, too little for a backup and the reserve "
+                f"of {self.reserve >> 20} MiB: make room, or keep fewer (--backup-keep)"
             )
 
     def _explain(self, problem: OSError) -> str:

@@ -138,5 +138,5 @@ class DiskSpace:
         whose = "this node" if own in low else f"the leader, node {leader}"
         return DiskFull(
             f"the disk of {whose} is nearly full, or its --quota-mb is used up, so nothing was "
-            "written; add space, or delete keys: reads and deletes still work"
+            "written; run uring doctor, and add space or delete keys: reads and deletes still work"
         )

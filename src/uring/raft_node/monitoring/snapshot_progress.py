@@ -9,6 +9,8 @@ from uring.raft_node.store.records import APPENDED, APPENDED_END, SNAPSHOT_END, 
 
 MEASURING_SECONDS = 1.0
 """A transfer's speed is unknown until it has run for this long."""
+STALLED_SECONDS = 5.0
+"""The time left is unknown once the follower has been silent for this long."""
 
 
 class SnapshotProgress(Struct, frozen=True):
@@ -33,11 +35,13 @@ def snapshot_bytes(database: Database, position: bytes = b"") -> int:
 @define
 class TransferMeter:
     _began: float
+    _acknowledged: float = field(default=0.0, init=False)
     _sent_bytes: int = field(default=0, init=False)
     _reached: tuple[bytes, int] = field(default=(b"", 0), init=False)
 
     def acknowledged(self, position: bytes, offset: int, size: int, now: float) -> None:
         """Note that the follower asks for the data at ``position``, after ``size`` more bytes."""
+        self._acknowledged = now
         if not (position or offset):  # it has restarted, and needs everything again
             self._began, self._sent_bytes, self._reached = now, 0, (b"", 0)
         elif (position, offset) > self._reached:
@@ -49,5 +53,6 @@ class TransferMeter:
         seconds = now - self._began
         # The estimate lacks the memtable, so it can be used up before the end.
         is_known = sent and left and seconds >= MEASURING_SECONDS
-        seconds_left = round(seconds * left / sent, 1) if is_known else None
+        is_stalled = now - self._acknowledged >= STALLED_SECONDS
+        seconds_left = round(seconds * left / sent, 1) if is_known and not is_stalled else None
         return SnapshotProgress(sent, sent + left, seconds_left)
