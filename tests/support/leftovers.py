@@ -29,6 +29,8 @@ SHARED_THREADS = (
 
 _WITNESS = "/witness/program.py\0"
 """Ends a witness's command line.  It outlives its worker by design, for a limited time."""
+_CRASH_HANDLER = "/chrome_crashpad_handler\0"
+"""Names a process of the shared browser that detaches itself, and exits only with the browser."""
 _MARKER = "TEST_PROCESS"
 _shared_pids = set()
 process_used = threading.Event()
@@ -124,7 +126,8 @@ def _read(pid, name):
 def _is_ours(pid):
     """Return whether the process is alive, comes from this one, and is not shared."""
     with suppress(OSError):
-        if _read(pid, "cmdline").endswith(_WITNESS):
+        command = _read(pid, "cmdline")
+        if command.endswith(_WITNESS) or _CRASH_HANDLER in command:
             return False
         ancestor = pid
         while ancestor not in (0, os.getpid()):
