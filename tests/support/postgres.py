@@ -83,8 +83,8 @@ class Postgres:
 
 def find_programs() -> Path | None:
     """Return the directory of PostgreSQL's programs, if it is installed."""
-    found = [*Path("/usr/lib/postgresql").glob("*/bin/initdb"), shutil.which("initdb")]
-    return next((Path(each).parent for each in found if each), None)
+    found = [shutil.which("initdb"), *Path("/usr/lib/postgresql").glob("*/bin/initdb")]
+    return next((Path(each).resolve().parent for each in found if each), None)
 
 
 @contextmanager
