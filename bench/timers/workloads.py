@@ -107,13 +107,13 @@ def run_timers(workers: Workers, offsets: Sequence[float], lead: float) -> Figur
     store, first = workers.store, round(time.time() + lead, 3)
     times = [round(first + each, 3) for each in offsets]
     store.add(workers.timers, times)
-    workers.usage("wake")
+    early = workers.usage("wake")  # if storing was slow, some jobs have already run
     spare = first - 0.2 - time.time()
     time.sleep(max(0, spare))
     before, servers_before = workers.usage(), store.cpu_seconds()
     time.sleep(max(0, times[-1] - time.time()))
     workers.wait_for("the timers", lambda: store.is_done(workers.timers, times[-1]))
-    delays, after = before.delays, before
+    delays, after = early.delays + before.delays, before
 
     def have_begun() -> bool:  # APScheduler deletes a job before it runs
         nonlocal after
