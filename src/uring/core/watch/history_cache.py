@@ -75,6 +75,8 @@ class Piece:
         return found[bisect_left(found, first, key=_REVISION) :]
 
     def _places_of(self, prefix: bytes) -> Iterator[int]:
+        if not self.may_have(prefix):  # most pieces do not, and sorting them is expensive
+            return
         if not self._index:
             self._index = sorted(zip([each.name for each in self.changes], count()))
         for place in range(bisect_left(self._index, (prefix,)), len(self._index)):
