@@ -76,7 +76,7 @@ def find_browser() -> str:
 class Browser(ProcessProtocol):
     """One process of a browser, with a profile of its own in ``directory``."""
 
-    def __init__(self, reactor: Any, directory: Path, *options: str) -> None:
+    def __init__(self, reactor: Any, directory: Path, *options: str, **variables: str) -> None:
         """Start it.  Raises SkipTest where there is none."""
         program = find_browser()
         self.ended: Deferred[None] = Deferred()
@@ -89,7 +89,7 @@ class Browser(ProcessProtocol):
             self,
             program,
             [*words, "about:blank"],
-            env={"HOME": str(directory), "PATH": os.defpath},
+            env={"HOME": str(directory), "PATH": os.defpath, **variables},
             path=str(directory),
             childFDs={0: "w", 1: "r", 2: "r", TO_BROWSER: "w", FROM_BROWSER: "r"},
         )

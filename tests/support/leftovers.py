@@ -29,8 +29,6 @@ SHARED_THREADS = (
 
 _WITNESS = "/witness/program.py\0"
 """Ends a witness's command line.  It outlives its worker by design, for a limited time."""
-_CRASH_HANDLER = "/chrome_crashpad_handler\0"
-"""Names a process of the shared browser that detaches itself, and exits only with the browser."""
 _MARKER = "TEST_PROCESS"
 _shared_pids = set()
 process_used = threading.Event()
@@ -49,6 +47,15 @@ def share(*pids):
     """Declare that this test uses processes that outlive it, together with their descendants."""
     _shared_pids.update(pids)
     process_used.set()
+
+
+def shared_marker():
+    """Return the variables for a shared program whose helpers detach themselves from it.
+
+    They no longer descend from the program, and this process adopts any that becomes an orphan
+    while ``runner/forking.py`` waits for a fork.
+    """
+    return {_MARKER: "shared"}
 
 
 def shared_count():
@@ -123,11 +130,17 @@ def _read(pid, name):
     return Path(f"/proc/{pid}/{name}").read_text(errors="replace")
 
 
+def _has_variables(pid, variables):
+    with suppress(OSError):
+        found = _read(pid, "environ").split("\0")
+        return all(f"{name}={value}" in found for name, value in variables.items())
+    return False
+
+
 def _is_ours(pid):
     """Return whether the process is alive, comes from this one, and is not shared."""
     with suppress(OSError):
-        command = _read(pid, "cmdline")
-        if command.endswith(_WITNESS) or _CRASH_HANDLER in command:
+        if _read(pid, "cmdline").endswith(_WITNESS) or _has_variables(pid, shared_marker()):
             return False
         ancestor = pid
         while ancestor not in (0, os.getpid()):
@@ -135,5 +148,5 @@ def _is_ours(pid):
             if state == "Z" or ancestor in _shared_pids:
                 return False
             ancestor = int(parent)
-        return bool(ancestor) or f"{_MARKER}={os.getpid()}" in _read(pid, "environ").split("\0")
+        return bool(ancestor) or _has_variables(pid, marker())
     return False

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from tests.support.browser import Browser
 from tests.support.disk import directory_in_memory
-from tests.support.leftovers import shared_fixture
+from tests.support.leftovers import shared_fixture, shared_marker
 from tests.support.parking import park, unpark
 
 _idle = []
@@ -25,7 +25,8 @@ class BrowserLoan:
             unpark(self._browser.transport)
         else:
             directory = _exit_stack().enter_context(directory_in_memory())
-            self._browser = Browser(reactor, Path(directory))
+            # Chromium's crash handlers detach themselves, and exit only with the browser.
+            self._browser = Browser(reactor, Path(directory), **shared_marker())
 
     async def open(self, address):
         """Open a page that shares no cookies, storage or cache with any other."""

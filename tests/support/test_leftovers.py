@@ -9,7 +9,7 @@ from threading import Event, Thread
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.platforms.features import needs_procfs
-from tests.support.leftovers import Baseline, LeftBehind, marker, share
+from tests.support.leftovers import Baseline, LeftBehind, marker, share, shared_marker
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
 
@@ -21,8 +21,9 @@ class LeftoverTests(SynchronousTestCase):
     def complaint(self):
         return str(self.assertRaises(LeftBehind, self.baseline.check, 0))
 
-    def start_child(self):
-        child = self.enterContext(subprocess.Popen(["sleep", "900"], env={"PATH": os.defpath}))
+    def start_child(self, **variables):
+        variables["PATH"] = os.defpath
+        child = self.enterContext(subprocess.Popen(["sleep", "900"], env=variables))
         self.addCleanup(child.kill)
         return child
 
@@ -53,6 +54,11 @@ class LeftoverTests(SynchronousTestCase):
     def test_shared_and_foreign_processes_are_left_alone(self):
         share(self.start_child().pid)
         self.addCleanup(os.kill, self.start_orphan(dict.fromkeys(marker(), "1")), signal.SIGKILL)
+        self.assertEqual(self.baseline.new_processes(), [])
+
+    def test_a_child_with_a_shared_programs_variables_is_left_alone(self):
+        child = self.start_child(**shared_marker())
+        wait_until(lambda: is_sleeping(child.pid))
         self.assertEqual(self.baseline.new_processes(), [])
 
 
