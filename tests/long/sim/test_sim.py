@@ -23,7 +23,7 @@ from uring.raft_node.engine import NodeEngine
 QUICK_BUGS = {
     "acknowledged before the sync": 0,
     "two votes in a term": 7,
-    "applied twice": 12,
+    "applied twice": 16,
     "a lease is renewed after its end was proposed": 6,
     "a late put is applied again": 47,
 }

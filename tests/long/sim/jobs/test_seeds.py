@@ -21,7 +21,7 @@ QUICK_BUGS = {
     "a job ignores a cancellation in the outbox": 14,
     "a relayed change is applied again": 44,
     "a step in progress counts as a loss": 11,
-    "a timer starts early": 5,
+    "a timer starts early": 25,
     "a result keeps its traceback above the quota": 37,
 }
 """Planted bugs, and the first seeds to try."""

@@ -12,12 +12,13 @@ from tests.long.sim.world import Options
 from tests.selection import slow
 
 ROUTERS = Options(layer="routers")
-BUGS = (
-    "a claim overwrites the key's record",
-    "a release does not wait for the lifespan's end",
-    "an interrupted call is cancelled only by a stop",
-    "a stop never abandons a call",
-)
+BUGS = {
+    "a claim overwrites the key's record": 0,
+    "a release does not wait for the lifespan's end": 0,
+    "an interrupted call is cancelled only by a stop": 12,
+    "a stop never abandons a call": 4,
+}
+"""Planted bugs, and the first seeds to try: those before them do not find the bug."""
 
 
 class RouterSeedTests(SynchronousTestCase):
@@ -44,5 +45,5 @@ class RouterSeedTests(SynchronousTestCase):
 
     @slow
     def test_planted_bugs_are_found(self):
-        for name in BUGS:
-            self.assertIsNotNone(find(name, ROUTERS, range(50)), name)
+        for name, first in BUGS.items():
+            self.assertIsNotNone(find(name, ROUTERS, range(first, 50)), name)
