@@ -18,6 +18,7 @@ from uring.client.sync import Client
 from uring.testing.node import fresh_node
 
 BEAT_TOPICS = {"beat", "database_beat", "locked_rows"}
+RUNNER = f"{PROJECT}.forking_runner.ForkingRunner"
 QUICK_TOPIC = "tracing"
 """Its few cases use jobs, the outbox, delayed tasks, Sentry and OpenTelemetry."""
 
@@ -28,7 +29,7 @@ class CasesTestCase(ProjectTestCase):
             self.install_beat()
         if topic == "tracing":
             self.settings["URING"]["INSTRUMENT"] = ["sentry", "opentelemetry"]
-        self.manage("test", *cases.requested(topic))
+        self.manage("test", f"--testrunner={RUNNER}", *cases.requested(topic))
 
     def install_beat(self):
         if not find_spec("django_celery_beat"):
