@@ -13,7 +13,7 @@ TIMEOUT_SECONDS = 90
 def run(python, action, database, endpoint, days_behind=0):
     """Return the program's report, or None if it prints none."""
     result = subprocess.run(
-        [python, "-P", PROGRAM, action, database, str(days_behind), endpoint],
+        [python, "-P", str(PROGRAM), action, database, str(days_behind), endpoint],
         env=environment_for(python),
         capture_output=True,
         text=True,

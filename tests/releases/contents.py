@@ -4,6 +4,8 @@ import json
 from urllib.request import ProxyHandler, Request, build_opener
 
 TIMEOUT_SECONDS = 60
+_opener = build_opener(ProxyHandler({}))
+"""Building one loads the system's certificates, which costs far more than a request."""
 
 
 def request(address, token, method, path, body=None, headers=None):
@@ -11,7 +13,7 @@ def request(address, token, method, path, body=None, headers=None):
     data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
     authorization = {"Authorization": f"Bearer {token}"} if token else {}
     sent = Request(f"http://{address}{path}", data, authorization | (headers or {}), method=method)
-    with build_opener(ProxyHandler({})).open(sent, timeout=TIMEOUT_SECONDS) as response:
+    with _opener.open(sent, timeout=TIMEOUT_SECONDS) as response:
         return response.read()
 
 

@@ -4,18 +4,34 @@ import hashlib
 import io
 import json
 import tarfile
+from functools import cache
+
+_ZEROS = bytes(1 << 16)
+
+
+@cache
+def _files_in(sample):
+    """Return the blocks of each file.  Journals make a sample expensive to decompress."""
+    with tarfile.open(sample) as archive:
+        return {it.name: _blocks(archive.extractfile(it)) for it in archive if it.isfile()}
+
+
+def _blocks(file):
+    """Most blocks of a journal contain only zeros, so they share their memory."""
+    blocks = iter(lambda: file.read(len(_ZEROS)), b"")
+    return [_ZEROS if block == _ZEROS else block for block in blocks]
 
 
 def unpack(sample, name, path):
     """Create ``path`` as a copy of the directory or file ``name`` in a sample; return it."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    with tarfile.open(sample) as archive:
-        for member in archive:
-            top, *rest = member.name.split("/")
-            if top == name and member.isfile():
-                file = path.joinpath(*rest)
-                file.parent.mkdir(parents=True, exist_ok=True)
-                file.write_bytes(archive.extractfile(member).read())
+    for member, blocks in _files_in(sample).items():
+        top, *rest = member.split("/")
+        if top == name:
+            file = path.joinpath(*rest)
+            file.parent.mkdir(parents=True, exist_ok=True)
+            with file.open("wb") as output:
+                output.writelines(blocks)
     return path
 
 
@@ -28,8 +44,7 @@ def extract(content, folder):
 
 def recorded(sample, name="single"):
     """Return what the release has shown to clients, its tokens, and the leases of its workers."""
-    with tarfile.open(sample) as archive:
-        return json.load(archive.extractfile(f"{name}.json"))
+    return json.loads(b"".join(_files_in(sample)[f"{name}.json"]))
 
 
 def files(path):

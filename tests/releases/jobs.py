@@ -15,9 +15,10 @@ from tests.support.programs import environment_for
 @contextmanager
 def running(python, action, endpoints, prefix="stored", *, token="", ttl=15, days_behind=0):
     """Yield the process of jobs_program.py and its report, and then kill it."""
-    # As a file, the program would store its path in the tracebacks of failed jobs.
-    source = inspect.getsource(jobs_program)
-    words = ["-c", source, action, prefix, str(ttl), str(days_behind), *endpoints]
+    program = [jobs_program.__file__]
+    if action == "leave":  # a file's path would be stored in the tracebacks of failed jobs
+        program = ["-c", inspect.getsource(jobs_program)]
+    words = [*program, action, prefix, str(ttl), str(days_behind), *endpoints]
     with subprocess.Popen(
         [python, "-P", *words],
         env=environment_for(python) | ({"URING_TOKEN": token} if token else {}),

@@ -4,7 +4,7 @@ List only modules whose import does not depend on the working directory or on va
 out gunicorn, Django's models, and the tests' applications.
 """
 
-from contrib import SOURCE
+from contrib import ROOT, SOURCE
 
 _NODE = (
     "twisted.application.twist._twist",
@@ -33,6 +33,8 @@ _FRAMEWORKS = (
 _ASGI = (*_CLIENT, "fastapi", "uring.integrations.asgi", "uvicorn")
 
 PRELOADS = {
+    str(ROOT / "tests/releases/application_program.py"): _FRAMEWORKS,
+    str(ROOT / "tests/releases/jobs_program.py"): _COMMANDS,
     str(SOURCE / "uring/cli/local_cluster/node.py"): _NODE,
     "bench.clients.program": _CLIENT,
     "bench.ring.program": _CLIENT,
