@@ -1,6 +1,5 @@
 """Estimates the size of a snapshot, and how long its transfer will take.  It reads no records."""
 
-from attrs import define, field
 from msgspec import Struct
 
 from uring.core.keyspace.history import SNAPSHOT_BYTES
@@ -32,16 +31,17 @@ def snapshot_bytes(database: Database, position: bytes = b"") -> int:
     return size
 
 
-@define
 class TransferMeter:
-    _began: float
-    _acknowledged: float = field(default=0.0, init=False)
-    _sent_bytes: int = field(default=0, init=False)
-    _reached: tuple[bytes, int] = field(default=(b"", 0), init=False)
+    def __init__(self, now: float) -> None:
+        self.acknowledged_at = now
+        """When the follower last requested a chunk."""
+        self._began = now
+        self._sent_bytes = 0
+        self._reached = b"", 0
 
     def acknowledged(self, position: bytes, offset: int, size: int, now: float) -> None:
         """Note that the follower asks for the data at ``position``, after ``size`` more bytes."""
-        self._acknowledged = now
+        self.acknowledged_at = now
         if not (position or offset):  # it has restarted, and needs everything again
             self._began, self._sent_bytes, self._reached = now, 0, (b"", 0)
         elif (position, offset) > self._reached:
@@ -53,6 +53,6 @@ class TransferMeter:
         seconds = now - self._began
         # The estimate lacks the memtable, so it can be used up before the end.
         is_known = sent and left and seconds >= MEASURING_SECONDS
-        is_stalled = now - self._acknowledged >= STALLED_SECONDS
+        is_stalled = now - self.acknowledged_at >= STALLED_SECONDS
         seconds_left = round(seconds * left / sent, 1) if is_known and not is_stalled else None
         return SnapshotProgress(sent, sent + left, seconds_left)
