@@ -3,12 +3,13 @@
 import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from attrs import define, field
 
 from uring.client.errors import TlsFailed, Unreachable
 from uring.client.results import Reply
+from uring.client.transport.failover import Transport
 from uring.client.transport.json_text import encode, json_or_text
 from uring.client.transport.keepalive import QUIET_SECONDS, Liveness
 from uring.client.transport.websocket_frames import NoWebSocket, WebSocket
@@ -16,9 +17,6 @@ from uring.client.watches.subscription import Subscription
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.utils.runtime.base import Condition, Future, Runtime, resolve
 from uring.utils.runtime.errors import none_reachable
-
-if TYPE_CHECKING:
-    from uring.client.transport.failover import Transport
 
 BATCH_COMMANDS_MAX = 1024
 """The largest number of commands that a node accepts in one message."""

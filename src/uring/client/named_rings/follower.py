@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 from copy import copy
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.named_rings.calls import RingCalls
 from uring.client.results import Owner
@@ -12,9 +12,6 @@ from uring.client.watches.watch import Change, Snapshot
 from uring.core.recipes.rings.state import RingState
 from uring.errors import NotFound, Unavailable, UringError
 from uring.utils.runtime.base import Condition, Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 REFUSED_SECONDS = 1.0
 """The delay before a read is retried after a node has refused it."""

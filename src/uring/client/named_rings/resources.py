@@ -6,10 +6,11 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from attrs import define, field
 
+from uring.client.context import Context
 from uring.client.leases.renewal import HeldLease
 from uring.client.named_rings import rules
 from uring.client.named_rings.calls import RingCalls
@@ -28,9 +29,6 @@ from uring.core.recipes.rings.copies import CopyState
 from uring.core.recipes.rings.state import Parties, RingState
 from uring.core.recipes.routers import ring_reports_prefix
 from uring.utils.runtime.base import Runtime
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 @define(eq=False)

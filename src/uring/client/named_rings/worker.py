@@ -10,10 +10,11 @@ from contextlib import (
 )
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from attrs import define, field
 
+from uring.client.context import Context
 from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.leases.renewal import RELEASE_SECONDS
@@ -40,9 +41,6 @@ from uring.core.recipes.argument_checks import (
 from uring.core.recipes.partitions import partition_number
 from uring.errors import Unavailable, UringError
 from uring.utils.runtime.base import Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 BLOCKS_SECONDS = 1.0
 """How long an exiting worker waits for its open blocks, and again for running storage calls."""

@@ -3,8 +3,8 @@
 import contextvars
 import math
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.client.routers.endings import POLL_SECONDS
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.options import KeyOptions
@@ -13,9 +13,6 @@ from uring.client.routers.shared import Shared
 from uring.client.routers.stages import ACTIVE, Stage
 from uring.client.routers.uses import Use
 from uring.utils.runtime.base import Condition
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 PREVIOUS_OWNERSHIP_SECONDS = 1.0
 """How long a key that has lost its lease makes new requests wait, before it refuses them."""

@@ -5,10 +5,10 @@ The cluster's list of workers is only a hint.  A process without a lease still h
 
 import math
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from attrs import define
 
+from uring.client.context import Context
 from uring.client.results import Item
 from uring.client.routers.membership import Membership, has_placeholders
 from uring.client.routers.owners import CONTACT_SECONDS, Forwarding, Peer
@@ -17,9 +17,6 @@ from uring.client.routers.tags import number_of
 from uring.core.recipes.routers import Worker
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition, Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 READ_SECONDS = 1.0
 """How long a request with an unknown tag waits for a cluster that does not respond."""

@@ -1,8 +1,8 @@
 """The base class of the ``Owners`` of ``Router`` and ``SessionRouter``, which need no ring."""
 
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.client.leases.renewal import HeldLease
 from uring.client.routers.drain import DrainStatus
 from uring.client.routers.key_table import KeyTable
@@ -15,9 +15,6 @@ from uring.client.workers.port import ConnectionHandler, Port
 from uring.client.workers.port_options import PortOptions
 from uring.client.workers.reports import Reports
 from uring.core.recipes.routers import records_prefix, reports_prefix, worker_subject
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class MemberOwners(ABC):

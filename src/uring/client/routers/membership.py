@@ -5,10 +5,10 @@ import socket
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from uring.client.context import Context
 from uring.client.errors import InvalidValue
 from uring.client.leases.renewal import HeldLease
 from uring.client.leases.session import Session
@@ -21,9 +21,6 @@ from uring.client.workers.port_options import is_loopback
 from uring.core.recipes.locks import split_key
 from uring.core.recipes.routers import Worker, worker_subject, workers_prefix
 from uring.utils.runtime.endpoints import host_and_port
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 def host_id() -> str:

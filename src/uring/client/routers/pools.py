@@ -4,8 +4,8 @@ import asyncio
 import math
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.client.problems import Problem, ProblemGroup
 from uring.client.routers.links import Frame, Goodbye, Link, Ping
 from uring.client.routers.owners import Owners, Peer
@@ -18,9 +18,6 @@ from uring.client.workers.port import WRONG_ADDRESS
 from uring.core.recipes.rings.state import Parties
 from uring.utils.runtime.base import Cancellable
 from uring.utils.runtime.endpoints import host_and_port
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 HANDSHAKES_MAX = 16
 """The most connections to one worker that can be in their handshake at the same time."""

@@ -4,11 +4,10 @@ import math
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from uring.client.context import process_name
+from uring.client.context import Context, process_name
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.member_owners import MemberOwners
@@ -28,9 +27,6 @@ from uring.client.workers.port_options import PortOptions
 from uring.core.recipes.routers import DIGESTS_TAG, Worker, workers_prefix
 from uring.errors import Conflict, Unavailable, UringError
 from uring.utils.runtime.base import Cancellable
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class _Claim(Use):

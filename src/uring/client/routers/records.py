@@ -13,9 +13,8 @@ lifespans of a key from overlapping, and keep a key from staying blocked:
 
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
 
-from uring.client.context import process_name
+from uring.client.context import Context, process_name
 from uring.client.leases.renewal import HeldLease
 from uring.client.problems import LapsingProblem
 from uring.client.results import Item
@@ -30,9 +29,6 @@ from uring.core.recipes.routers import key_of, record_of, worker_subject
 from uring.core.recipes.transactions import compare, get_op, put_op
 from uring.errors import Conflict, UringError
 from uring.utils.runtime.base import Condition
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 SWEEP_SECONDS = 30.0
 """How often a worker checks that its records in the cluster match the keys that it serves."""

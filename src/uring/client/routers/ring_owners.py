@@ -2,10 +2,10 @@
 
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
 
 from attrs import evolve
 
+from uring.client.context import Context
 from uring.client.leases.renewal import HeldLease
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.follower import RingFollower
@@ -45,9 +45,6 @@ from uring.core.recipes.routers import ring_reports_prefix
 from uring.errors import Unavailable
 from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import Condition, Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 NOT_JOINED = Refusal("unavailable", "the worker has not joined the ring; see its log")
 CLOSED = Refusal("failed", "the worker is stopping")

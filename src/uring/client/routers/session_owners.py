@@ -7,9 +7,8 @@ as uses of a single ``LiveKey``, which needs no lease.  A stop can then treat th
 import math
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
-from uring.client.context import process_name
+from uring.client.context import Context, process_name
 from uring.client.routers import endings
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.known_processes import KnownProcesses
@@ -31,9 +30,6 @@ from uring.client.workers.port import WRONG_ADDRESS
 from uring.client.workers.port_options import PortOptions
 from uring.core.recipes.routers import Worker
 from uring.utils.backoff import backoff_delay
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 HERE = ""
 """The placeholder key of a request that has no session yet, which the entry tries to serve."""

@@ -1,16 +1,12 @@
 """The state that a worker's keys have in common."""
 
-from typing import TYPE_CHECKING
-
+from uring.client.context import Context
 from uring.client.problems import LapsingProblem, Problem, ProblemGroup
 from uring.client.routers import endings
 from uring.client.routers.file_budget import FileBudget
 from uring.client.routers.interruptions import Interruptions
 from uring.client.routers.options import KeyOptions
 from uring.client.routers.stop_log import StopLog
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 FAILURES_TOLERATED = 2  # any client can ask for an invalid key
 """How many lifespans can fail before a worker reports a problem to ``uring doctor``."""

@@ -3,17 +3,14 @@
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING
 
+from uring.client.context import Context
 from uring.client.routers.counting.mistakes import CookieCheck, Notices, PatternCheck
 from uring.client.routers.counting.traffic import Traffic
 from uring.client.routers.counting.watchdog import watching
 from uring.client.routers.owners import Owners
 from uring.core.recipes.worker_reports import REPORT_SECONDS, Route, RoutingReport
 from uring.errors import UringError
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 TICK_SECONDS = 0.1
 REVIEW_SECONDS = 0.5
