@@ -3,6 +3,8 @@
 import math
 from collections.abc import Hashable
 
+from attrs import define, field
+
 from uring.client.context import Context, LoopState, process_name
 from uring.client.leases.session import Session
 from uring.client.workers.joining import JoinLoop
@@ -26,6 +28,7 @@ TTL = 10.0
 """The TTL of the published problems: how long ``uring doctor`` shows them after a crash."""
 
 
+@define(eq=False)
 class Problem:
     """A condition that blocks some work, and lasts from :meth:`report` until :meth:`resolve`.
 
@@ -44,28 +47,20 @@ class Problem:
     :param tolerated: How many reports reach only the log and ``health()``, and not the doctor.
     """
 
-    def __init__(
-        self,
-        context: Context,
-        subject: str,
-        grace: float = 0.0,
-        *,
-        fails_health: bool = True,
-        kind: ProblemKind = "worker",
-        topic: Topic = "",
-        tolerated: int = 0,
-    ) -> None:
-        self.fails_health = fails_health
-        self._context = context
-        self._subject = subject
-        self._grace = grace
-        self._kind = kind
-        self._topic = topic
-        self._tolerated = tolerated
-        self._tolerance_left = tolerated
-        self._since: float | None = None
-        self._logged_at = -math.inf
-        self._board: _Board | None = None
+    _context: Context
+    _subject: str
+    _grace: float = 0.0
+    fails_health: bool = field(default=True, kw_only=True)
+    _kind: ProblemKind = field(default="worker", kw_only=True)
+    _topic: Topic = field(default="", kw_only=True)
+    _tolerated: int = field(default=0, kw_only=True)
+    _tolerance_left: int = field(init=False)
+    _since: float | None = field(default=None, init=False)
+    _logged_at: float = field(default=-math.inf, init=False)
+    _board: _Board | None = field(default=None, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._tolerance_left = self._tolerated
 
     def report(
         self, text: str, *, is_certain: bool = False, kind: ProblemKind | None = None
@@ -107,28 +102,15 @@ class Problem:
             board.change(self, None)
 
 
-class LapsingProblem:
+@define(eq=False)
+class LapsingProblem(Problem):
     """A problem that resolves itself unless it is reported again soon.
 
     Use it for work that this process may never retry, such as a run that another worker takes over.
     Its methods must be called in the event loop.
     """
 
-    def __init__(
-        self,
-        context: Context,
-        subject: str,
-        grace: float = 0.0,
-        *,
-        fails_health: bool = True,
-        kind: ProblemKind = "worker",
-        tolerated: int = 0,
-    ) -> None:
-        self._runtime = context.runtime
-        self._problem = Problem(
-            context, subject, grace, fails_health=fails_health, kind=kind, tolerated=tolerated
-        )
-        self._timer: Cancellable | None = None
+    _timer: Cancellable | None = field(default=None, init=False)
 
     def report(
         self,
@@ -140,14 +122,14 @@ class LapsingProblem:
     ) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = self._runtime.call_later(next_try_in + LINGER_SECONDS, self.resolve)
-        self._problem.report(text, is_certain=is_certain, kind=kind)
+        self._timer = self._context.runtime.call_later(next_try_in + LINGER_SECONDS, self.resolve)
+        super().report(text, is_certain=is_certain, kind=kind)
 
     def resolve(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-            self._problem.resolve()
+            super().resolve()
 
 
 class ProblemGroup:
