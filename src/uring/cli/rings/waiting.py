@@ -4,6 +4,7 @@ import math
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import closing
 
 import click
 
@@ -21,14 +22,11 @@ REPORT_SECONDS = 2.0
 
 def wait_for_ring(client: Client, name: str, timeout: float) -> RingStatus:
     """Return the ring's status once it is settled, or after ``timeout`` seconds."""
-    display = _Display()
-    try:
+    with closing(_Display()) as display:
         for status in _poll(client, name, time.monotonic() + timeout):
             display.update(status)
             if status.is_settled:
                 break
-    finally:
-        display.close()
     return status
 
 

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import AsyncIterator, Iterable
+from contextlib import closing
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -59,12 +60,9 @@ class FolderStorage:
 
     async def dump(self, vnode: int) -> AsyncIterator[bytes]:
         """Yield the vnode's files, in pieces of about 1 MiB."""
-        pieces = self._blocking.dump(vnode)
-        try:
+        with closing(self._blocking.dump(vnode)) as pieces:
             while piece := await self._to_thread(partial(next, pieces, b"")):
                 yield piece
-        finally:
-            pieces.close()
 
     async def load(self, vnode: int, piece: bytes) -> None:
         """Store a piece.  The files appear, and are durable, once the last piece is stored."""

@@ -7,6 +7,7 @@ starts.  Failures are logged, shown in the node's status, and retried.  They nev
 
 import math
 from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -288,12 +289,10 @@ class PeriodicBackups:
             source = self.begin_backup()
             size = 0
             source.on_abort = self._abort
-            try:
+            with closing(source):
                 while piece := await self._next_piece(source):
                     await self._in_thread(partial(archive.write, draft, piece))
                     size += len(piece)
-            finally:
-                source.close()
             timeout = PATIENCE_SECONDS + size / VERIFY_BYTES_PER_SECOND
             last, removed = await self._in_thread(partial(archive.finish, draft), timeout)
         except Exception:

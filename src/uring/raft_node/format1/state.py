@@ -13,6 +13,7 @@ In format 1, the first letters of a replicated record's key give its kind:
 
 import struct
 from collections.abc import Iterable
+from contextlib import closing
 from pathlib import Path
 from typing import cast
 
@@ -58,8 +59,7 @@ def write_directory(
     cannot be decoded.  LevelDB and file system errors propagate.
     """
     path.mkdir(DIRECTORY_MODE)
-    db = open_database(path / DATABASE, create=True)
-    try:
+    with closing(open_database(path / DATABASE, create=True)) as db:
         state = State(Records(db), records)
         for entry in entries:
             if entry.kind is EntryKind.NORMAL and entry.data:
@@ -70,8 +70,6 @@ def write_directory(
         hard_state = HardState(covered.term, 0, covered.index)
         checkpoint = Checkpoint(hard_state=hard_state, boundary=place, last=covered.index)
         complete(db, identity, checkpoint, place)
-    finally:
-        db.close()
     create_file(path / JOURNAL, identity.instance_id, journal_bytes)
     sync_directory(path)
 

@@ -14,7 +14,7 @@ import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import partial
 from itertools import groupby
 from typing import Any
@@ -385,11 +385,8 @@ class QueryRunner:
         view = context.directory.state.view()
 
         def read() -> T:
-            try:
-                with short_switch_interval():
-                    return work(view)
-            finally:
-                view.close()
+            with closing(view), short_switch_interval():
+                return work(view)
 
         (thread or context.reader).submit(read, done)
         return True

@@ -13,6 +13,7 @@ import shutil
 import struct
 from bisect import bisect_left
 from collections.abc import Mapping
+from contextlib import closing
 from operator import lt
 from pathlib import Path
 
@@ -384,10 +385,8 @@ def _is_complete(path: Path) -> bool:
         db = open_database(path)
     except plyvel.Error, StoreDamaged, OSError:
         return False
-    try:
+    with closing(db):
         return read(db, INSTALLED) is not None
-    finally:
-        db.close()
 
 
 def remove_leftovers(directory: Path) -> None:
