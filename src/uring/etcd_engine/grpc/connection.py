@@ -8,6 +8,7 @@ from typing import Any
 from urllib.parse import unquote
 
 import hpack
+from attrs import define, field
 
 from uring.core.etcd_protocol import http2_frames as h2
 from uring.core.etcd_protocol.http2_frames import NUMBER, frame
@@ -110,6 +111,7 @@ def _header_block(endpoint: str, method: str, token: str) -> bytes:
     return hpack.Encoder().encode([(*each, True) for each in headers.items()], huffman=False)
 
 
+@define(eq=False)
 class ClientCall:
     """One gRPC call, which is one HTTP/2 stream.
 
@@ -117,27 +119,20 @@ class ClientCall:
     called after :meth:`GrpcConnection.cancel`.
     """
 
-    def __init__(
-        self,
-        on_message: Callable[[bytes], object],
-        on_end: Callable[[CallFailed | None], object],
-        deadline: float = float("inf"),
-        can_move: bool = True,
-    ) -> None:
-        self.on_message = on_message
-        self.on_end = on_end
-        self.deadline = deadline
-        self.can_move = can_move
-        """Whether the call can safely be abandoned and retried on another member."""
-        self.is_paused = False
-        """If True, received messages are buffered until :meth:`GrpcConnection.resume` is called."""
-        self.number = 0
-        self.window = 0
-        self.unsent = memoryview(b"")
-        self.is_last = False
-        """Whether to set END_STREAM on the last frame of the unsent data."""
-        self.unread = FrameDecoder(1 << 32, has_flags=True)
-        self.unacknowledged = 0
+    on_message: Callable[[bytes], object]
+    on_end: Callable[[CallFailed | None], object]
+    deadline: float = float("inf")
+    can_move: bool = True
+    """Whether the call can safely be abandoned and retried on another member."""
+    is_paused: bool = field(default=False, init=False)
+    """If True, received messages are buffered until :meth:`GrpcConnection.resume` is called."""
+    number: int = field(default=0, init=False)
+    window: int = field(default=0, init=False)
+    unsent: memoryview = field(default=memoryview(b""), init=False)
+    is_last: bool = field(default=False, init=False)
+    """Whether to set END_STREAM on the last frame of the unsent data."""
+    unread: FrameDecoder = field(factory=lambda: FrameDecoder(1 << 32, has_flags=True), init=False)
+    unacknowledged: int = field(default=0, init=False)
 
 
 class GrpcConnection:

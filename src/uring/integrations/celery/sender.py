@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
-from attrs import evolve
+from attrs import define, evolve, field
 from celery.beat import DEFAULT_MAX_INTERVAL, ScheduleEntry, Scheduler  # type: ignore[attr-defined]
 from celery.schedules import crontab
 
@@ -46,39 +46,31 @@ class _Plan(NamedTuple):
     at: datetime
 
 
+@define(eq=False)
 class Sender:
-    def __init__(
-        self,
-        scheduler: Scheduler,
-        send: Callable[[ScheduleEntry], None],
-        schedules: ExternalSchedules,
-        prefix: str,
-        ttl: float,
-        problems: EntryProblems,
-    ) -> None:
-        self._problems = problems
-        self.is_stopping = False
-        self.waits_for_cluster = False
-        self._scheduler = scheduler
-        self._send_task = send
-        self._schedules = schedules
-        self._prefix = prefix
-        self._ttl = timedelta(seconds=ttl)
-        self._offered: list[tuple[int, int]] | None = None
-        """The ``id()`` of each entry and its schedule as last published, for detecting changes."""
-        self._entries: dict[str, ScheduleEntry] = {}
-        self._timetables: dict[str, Timetable] = {}
-        self._plans: dict[str, _Plan] = {}
-        self._retries: dict[str, int] = {}
-        """The number of retries so far for each entry whose ``is_due`` raised an error."""
-        self._last_sent: dict[str, str] = {}
-        """The ID of the run that this beat has sent last, for each entry.
+    _scheduler: Scheduler
+    _send_task: Callable[[ScheduleEntry], None]
+    _schedules: ExternalSchedules
+    _prefix: str
+    _ttl: float
+    _problems: EntryProblems
+    is_stopping: bool = field(default=False, init=False)
+    waits_for_cluster: bool = field(default=False, init=False)
+    _offered: list[tuple[int, int]] | None = field(default=None, init=False)
+    """The ``id()`` of each entry and its schedule as last published, for detecting changes."""
+    _entries: dict[str, ScheduleEntry] = field(factory=dict, init=False)
+    _timetables: dict[str, Timetable] = field(factory=dict, init=False)
+    _plans: dict[str, _Plan] = field(factory=dict, init=False)
+    _retries: dict[str, int] = field(factory=dict, init=False)
+    """The number of retries so far for each entry whose ``is_due`` raised an error."""
+    _last_sent: dict[str, str] = field(factory=dict, init=False)
+    """The ID of the run that this beat has sent last, for each entry.
 
-        If a send outlasts the TTL, it is not recorded, because another beat has taken over.  Each
-        beat sends a run only once, or beats that are all slow would take turns forever.
-        """
-        self._has_failed = False
-        """Whether this beat's most recent attempt to send a task failed."""
+    If a send outlasts the TTL, it is not recorded, because another beat has taken over.  Each
+    beat sends a run only once, or beats that are all slow would take turns forever.
+    """
+    _has_failed: bool = field(default=False, init=False)
+    """Whether this beat's most recent attempt to send a task failed."""
 
     def tick(self) -> float:
         """Process each entry whose planned time has come, and return the seconds to sleep."""
@@ -156,7 +148,7 @@ class Sender:
         # An attempt to send the task has not ended.  If its beat still holds the claim on the run,
         # wait ``ttl`` before assuming that it hangs.  If not, that beat has died, so retry now.
         if current.ended is None:
-            return now + self._ttl if stored.claim else now
+            return now + timedelta(seconds=self._ttl) if stored.claim else now
         pause = timedelta(milliseconds=state.pending - current.ended)
         return now + pause + self._has_failed * HANDICAP
 

@@ -14,6 +14,7 @@ from contextlib import (
 from functools import partial
 from typing import Any, cast
 
+from attrs import define, field
 from sqlalchemy import Connection as SQLAlchemyConnection
 from sqlalchemy import CursorResult, Engine, event, text
 from sqlalchemy.exc import IntegrityError, InvalidRequestError
@@ -171,37 +172,25 @@ class SessionConnection(Connection):
         self._session.invalidate()
 
 
+@define(eq=False)
 class SessionBackend(Backend):
     log = log
 
-    def __init__(
-        self,
-        context: Context,
-        sessions: Callable[[], Any],
-        schema: str | None,
-        prefix: str,
-        keep_days: int,
-    ) -> None:
+    context: Context
+    given_sessions: Callable[[], Any]
+    schema: str | None
+    prefix: str
+    keep_days: int
+    flask: FlaskApplication = field(factory=FlaskApplication, init=False)
+    _sessions: Callable[[], Any] = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
         # Use a scoped_session's underlying factory.  Calling the scoped_session itself would return
         # the caller's session instead of a new one.
-        self._sessions = getattr(sessions, "session_factory", sessions)
-        self.given_sessions = sessions
-        self.flask = FlaskApplication()
+        self._sessions = getattr(self.given_sessions, "session_factory", self.given_sessions)
         self.flask.remember()
-        self.context = context
-        context.reuses_threads = False
+        self.context.reuses_threads = False
         track_sessions()
-        self.schema = schema
-        self._prefix = prefix
-        self._keep_days = keep_days
-
-    @property
-    def prefix(self) -> str:
-        return self._prefix
-
-    @property
-    def keep_days(self) -> int:
-        return self._keep_days
 
     @property
     def detects_divergence(self) -> bool:
