@@ -9,12 +9,10 @@ from concurrent.futures import Future
 from functools import partial
 from queue import Empty, SimpleQueue
 from threading import Lock
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from uring.client.internal import is_running
-
-if TYPE_CHECKING:
-    from uring.client.sync import Schedule, Timers
+from uring.client.sync import Schedule, Timers
 
 STOP_POLL_SECONDS = 0.005
 

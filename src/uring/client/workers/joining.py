@@ -8,19 +8,15 @@ An attempt can fail in three ways:
 - A *final* error ends the worker; see :func:`final_error`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from attrs import define, field
 
+from uring.client.context import Context
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.errors import Unavailable, UringError
 from uring.utils.runtime.base import Condition
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 REFUSED_SECONDS = 1.0
 GRACE_SECONDS = 3.0

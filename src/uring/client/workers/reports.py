@@ -1,12 +1,10 @@
 """Writes a worker's report, to which its router and its backup each contribute a section."""
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from uring.client.context import Context
 from uring.client.leases.renewal import HeldLease
 from uring.core.recipes.routers import report_key
 from uring.core.recipes.transactions import put_op
@@ -19,9 +17,6 @@ from uring.core.recipes.worker_reports import (
     decode_reports,
 )
 from uring.errors import DiskFull, Forbidden, UringError
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 
 class Reports:

@@ -1,20 +1,16 @@
 """The options of the decorators that declare jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Literal, TypedDict
+from typing import Any, Literal, TypedDict
 from zoneinfo import ZoneInfo
 
+import uring.client.sync
 from uring.client.jobs.backoff import Backoff
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.timers.limits import CONCURRENCY_MAX, Limits
 from uring.core.recipes.argument_checks import check_number, check_timeout
 from uring.utils.runtime.base import Runtime
-
-if TYPE_CHECKING:
-    import uring.client.sync
 
 
 class _RetryOptions(TypedDict, total=False):

@@ -7,18 +7,16 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from logging import Logger
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 from urllib.parse import quote_from_bytes, unquote
 
+from uring.client.context import Context
 from uring.client.workers.tracing import without_root_spans
 from uring.core.recipes.values import key_bytes
 from uring.integrations.sql.bounded_calls import BoundedCalls
 from uring.integrations.sql.database_errors import driver_codes, is_read_only
 from uring.integrations.sql.deadlines import deadline, is_closed
 from uring.utils.runtime.threaded import run
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
 
 VENDORS = ("postgresql", "sqlite")
 _IN_FAILED_TRANSACTION = "25P02"

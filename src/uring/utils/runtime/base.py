@@ -18,12 +18,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Generator, Hashable
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
+from uring.utils.runtime.network import Network
 from uring.utils.runtime.thread_pool import InThread
-
-if TYPE_CHECKING:
-    from uring.utils.runtime.network import Network
 
 type Ended = Callable[[Any, BaseException | None], None]
 """A completion callback, called with the work's result and its exception (None on success)."""

@@ -1,12 +1,9 @@
 """Closes sockets in forked children, which would keep them open after the parent exits."""
 
 import os
+import socket
 from contextlib import suppress
-from typing import TYPE_CHECKING
 from weakref import WeakSet
-
-if TYPE_CHECKING:
-    import socket
 
 _sockets: WeakSet[socket.socket] = WeakSet()
 

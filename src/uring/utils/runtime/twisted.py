@@ -3,7 +3,7 @@
 import sys
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorCore, IReactorFDSet, IReadDescriptor
@@ -12,11 +12,9 @@ from twisted.python.threadable import isInIOThread
 from zope.interface import implementer
 
 from uring.utils.runtime.base import Cancellable, Ended, Future, Runtime, monotonic
+from uring.utils.runtime.network import Network
 from uring.utils.runtime.twisted_cancellation import CancellableWork, is_cancelling
 from uring.utils.runtime.twisted_shutdown import is_in_service, stopped_at_shutdown
-
-if TYPE_CHECKING:
-    from uring.utils.runtime.network import Network
 
 
 def monotonic_clock(reactor: Any) -> Callable[[], float]:
