@@ -53,7 +53,6 @@ class Assignment:
     moves: Counter[str]
     """The number of partitions that the transaction moves, by reason."""
     crashes: Crashes
-    loads: Loads | None
     needs_round: bool
     """Whether another round of load balancing is needed even without new load reports."""
 
@@ -100,7 +99,6 @@ def assign(
         waits,
         changes.log.counts(),
         crashes,
-        loads,
         loads is not None and (bool(ops) or not loads.is_complete),
     )
 

@@ -86,8 +86,6 @@ class BackupReader:
     _verifies: bool = True
     """If False, the checksum is ignored.  Computing it takes most of the time."""
     manifest: Manifest = field(init=False)
-    summary: Summary | None = field(default=None, init=False)
-    """The backup's summary, or None until all chunks have been read."""
     _hash: BackgroundHash = field(factory=BackgroundHash, init=False)
     _first_chunk: bytes = field(init=False)
 
@@ -114,7 +112,7 @@ class BackupReader:
         while chunk:
             yield chunk
             chunk = self._next_block()
-        self.summary = _decoded(self._next_block(), Summary)
+        _decoded(self._next_block(), Summary)  # only to check it
         if self._verifies and self._file.read(_DIGEST_BYTES + 1) != self._hash.digest():
             raise BackupDamaged("the checksum is wrong, or there is data after the end")
 
