@@ -64,8 +64,7 @@ def ring_state_of(ring: Any) -> RingState:
     """Read the state of a blocking client's named ring."""
     from uring.utils.runtime.threaded import run
 
-    state: RingState = run(core_of(ring)._calls.read())
-    return state
+    return run(core_of(ring)._calls.read())
 
 
 def change_ring(ring: Any, operation: str, **fields: Any) -> Any:

@@ -65,8 +65,7 @@ def outside_transaction[T](using: str, function: Callable[[], T]) -> T:
     """
     if is_in_real_transaction(connections[using]):
         with ThreadPoolExecutor(1, initializer=bypass_pool, initargs=(using,)) as thread:
-            result: T = thread.submit(call_and_clean_up, function).result()
-            return result
+            return thread.submit(call_and_clean_up, function).result()
     with _borrowed(using):
         return function()
 

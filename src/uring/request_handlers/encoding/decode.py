@@ -20,8 +20,7 @@ _TOO_LONG = re.compile(r"Expected str of length <= (?P<limit>\d+) - at \$\.?(?P<
 def decode[T](data: bytes | Raw, shape: type[T]) -> T:
     """Decode the JSON in ``data`` as the type ``shape``."""
     try:
-        found: T = decoder(shape).decode(data)  # type: ignore[arg-type]
-        return found
+        return decoder(shape).decode(data)  # type: ignore[arg-type]
     except msgspec.ValidationError as error:
         # Some clients write the integer 5 as 5.0, so decode again and accept whole floats in
         # integer fields.  Do not accept -0.0, because other parsers reject it as an integer.

@@ -96,8 +96,7 @@ class FollowedQueue(Sink):
         """Return the engine's copy of the queue, and create it if there is none."""
         if (cls, folder) not in engine.followed_queues:
             engine.followed_queues[cls, folder] = cls(engine, folder, folder, page)
-        queue: Self = engine.followed_queues[cls, folder]
-        return queue
+        return engine.followed_queues[cls, folder]
 
     def oldest(self, count: int) -> list[tuple[int, bytes]]:
         """Return the first ``count`` (token, key) pairs, as far as no key between is unknown."""

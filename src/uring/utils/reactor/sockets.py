@@ -18,8 +18,7 @@ def set_buffer_size(transport: Any, size: int) -> None:
 
 def unsent_bytes(transport: Any) -> int:
     """Return the number of bytes that Twisted has buffered but not yet written to the socket."""
-    size: int = len(transport.dataBuffer) - transport.offset + transport._tempDataLen
-    return size
+    return len(transport.dataBuffer) - transport.offset + transport._tempDataLen
 
 
 def write_now(transport: Any, data: bytes) -> None:

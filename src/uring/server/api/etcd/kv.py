@@ -179,8 +179,7 @@ async def _import(
         label = IMPORT if any(_ops(command, commands.Put)) else ""
         return await write(engine, replace(command, label=label))
     (result,) = await write(engine, commands.Txn((), (command,), label=IMPORT))
-    results: Sequence[Any] = result.results
-    return results
+    return result.results
 
 
 async def _reason(engine: Engine, command: Command, error: Conflict) -> Exception:

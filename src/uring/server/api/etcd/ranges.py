@@ -124,7 +124,5 @@ class LargeRange:
     async def _read_page(self, query: Range, is_wanted: IsWanted) -> RangeResult:
         if not is_wanted():
             raise CancelledError
-        page: RangeResult = (
-            await read(self.engine, query, stale=self.is_stale, is_wanted=is_wanted)
-        )[0]
+        (page,) = await read(self.engine, query, stale=self.is_stale, is_wanted=is_wanted)
         return page

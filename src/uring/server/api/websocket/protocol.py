@@ -260,8 +260,7 @@ class SessionProtocol(TurnTaking, ExtensibleProtocol):  # type: ignore[misc]
         """Return how many payload bytes of a partially received frame are still to come."""
         if self.session is None or self.current_frame is None:
             return 0
-        missing: int = self.current_frame.length - self.current_frame_masker.pointer()
-        return missing
+        return self.current_frame.length - self.current_frame_masker.pointer()
 
     # -- out -------------------------------------------------------------------------------------
 
