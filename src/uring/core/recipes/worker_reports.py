@@ -90,8 +90,6 @@ class BackupReport(Stored, frozen=True):
     """The backup's URL.  A folder has none, because each machine can mount it elsewhere."""
     unprunable: Annotated[str, Meta(max_length=TEXT_LENGTH)] = ""
     """Why the worker cannot delete earlier states from its bucket."""
-    checks_loads: bool = False
-    """Whether the worker's release checks the time in an order."""
     sequence: _Count = 0
     """The number of its last progress record that the backup has confirmed."""
     notice: Annotated[str, Meta(max_length=TEXT_LENGTH)] = ""
