@@ -180,6 +180,11 @@ class Resources(LocalVnodes):
         """Returns whether vnodes may be sent to the worker with this lease.  A worker with a backup
         sends only to workers that use the same one."""
 
+    async def change_ring(self, session: Session, operation: str, **fields: object) -> None:
+        """Send an idempotent request under the session's lease, and read the resulting state."""
+        await self.calls.step(operation, worker=self.name, lease=session.lease.id, **fields)
+        await session.read()
+
     def problems(self, text: str, topic: Topic = "") -> ProblemGroup:
         """Return a group for problems that show in ``uring doctor``, but fail no health check."""
         problem = Problem(self.context, self.subject, fails_health=False, topic=topic)
