@@ -5,16 +5,15 @@ from typing import Any
 
 from attrs import frozen
 
-from uring.client.configuration import Configuration
 from uring.client.errors import InvalidType, InvalidValue
-from uring.client.workers.port_options import PortOptions, Terms, check_port_options
+from uring.client.workers.port_options import PortOptions, Terms
 from uring.core.recipes.argument_checks import check_number, check_text, check_ttl
 from uring.core.recipes.partitions import WEIGHT_MAX
 from uring.core.recipes.rings.fields import NAME_BYTES_MAX, VALUE_BYTES_MAX
 from uring.utils.system.windows import refuse_windows
 
 PARALLEL_MAX = 64
-_TERMS = Terms("handoffs", "vnodes", "key", "docs/guides/ring.md#containers-and-tls")
+HANDOFF_TERMS = Terms("handoffs", "vnodes", "key", "docs/guides/ring.md#containers-and-tls")
 
 
 @frozen
@@ -28,41 +27,6 @@ class JoinOptions:
     parallel: int
     stop_seconds: float = 0.0
     """How long the worker's previous process may go on working after it was told to stop."""
-
-
-def check_options(
-    configuration: Configuration,
-    *,
-    worker: Any,
-    directory: Any,
-    listen: Any,
-    advertise: Any,
-    value: Any,
-    ttl: Any,
-    weight: Any,
-    parallel: Any,
-    cert: Any,
-    key: Any,
-    plaintext: Any,
-) -> JoinOptions:
-    port = check_port_options(
-        configuration,
-        _TERMS,
-        listen=listen,
-        advertise=advertise,
-        cert=cert,
-        key=key,
-        plaintext=plaintext,
-    )
-    return check_worker_options(
-        port,
-        worker=worker,
-        directory=directory,
-        value=value,
-        ttl=ttl,
-        weight=weight,
-        parallel=parallel,
-    )
 
 
 def check_worker_options(
