@@ -29,15 +29,6 @@ class LeaseTimesTests(SynchronousTestCase):
         self.times.applied(120.0, True, [Lease(1, 5000, True, renewals=4)], [])
         self.assertEqual(self.times.since(1), Since(110.0, True))
 
-    def test_renewed(self) -> None:
-        """The time of the last renewal is known until the lease ends."""
-        self.grant(110.0, 1)
-        self.assertEqual(self.times.renewed(1), 110.0)
-        self.times.applied(120.0, True, [Lease(1, 5000, True, renewals=1)], [])
-        self.assertEqual(self.times.renewed(1), 120.0)
-        self.end(130.0, 1)
-        self.assertEqual(self.times.renewed(1), 100.0)
-
     def test_older_than_the_node(self) -> None:
         """A lease that was there when the node started is at least as old."""
         self.assertEqual(self.times.since(7), Since(100.0, False))

@@ -45,8 +45,6 @@ class LeaseTimes:
     _known_from: float
     """When recording started.  A lease without a recorded grant already existed at this time."""
     _granted: dict[int, Since] = field(factory=dict, init=False)
-    _renewed: dict[int, float] = field(factory=dict, init=False)
-    """The time of each lease's last renewal, by lease ID."""
     _numbers: dict[int, int] = field(factory=dict, init=False)
     """The order in which the leases were granted, as a sequence number by lease ID.
 
@@ -59,7 +57,6 @@ class LeaseTimes:
     def reset(self, now: float) -> None:
         self._known_from = now
         self._granted.clear()
-        self._renewed.clear()
         self._numbers.clear()
         self._released.clear()
 
@@ -76,13 +73,10 @@ class LeaseTimes:
         for lease in leases:
             if not lease.alive:
                 self._granted.pop(lease.id, None)
-                self._renewed.pop(lease.id, None)
                 ended[lease.id] = self._numbers.pop(lease.id, 0), lease.id
             elif lease.renewals % GRANTS == 0:
                 self._granted[lease.id] = since
                 self._numbers[lease.id] = next(self._counter)
-            else:
-                self._renewed[lease.id] = now
         for event in events if ended else ():
             if isinstance(event, Change) and not event.new:
                 key = event.name[1:]
@@ -104,7 +98,3 @@ class LeaseTimes:
         rank = self._numbers.get(lease, 0), lease
         before = [since for other, since in self._released.get(lock or b"", ()) if other < rank]
         return max([granted, *before], key=lambda since: since.at)
-
-    def renewed(self, lease: int) -> float:
-        """Return the time of the lease's last renewal, or of its grant if it was never renewed."""
-        return self._renewed.get(lease) or self.since(lease).at
