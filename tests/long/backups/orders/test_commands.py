@@ -8,7 +8,6 @@ import subprocess
 from pathlib import Path
 
 from click.testing import CliRunner
-from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.backups import VNODES
@@ -81,19 +80,6 @@ class CommandTests(SynchronousTestCase):
         commands.Mistake(shlex.split(undo)[2:], undone).roll_back(site)
         site.restores.expect_every_write()
         self.check(*site.check_end())
-
-    def test_a_rollback_succeeds_with_nodes_that_do_not_record_its_end(self):
-        def wait_as_with_0_14(ring, vnodes, is_hopeless):
-            state = waiting.wait_for(ring, vnodes)
-            return replace(state, record=replace(state.record, rolled_back=None))
-
-        commands.begin(self.site, "a")
-        mistake = commands.kill_after_backup(self.site, [Tenant(1, "file")])
-        self.end_lease("a")
-        self.site.add("a")
-        self.patch(rolling_back, "wait_for", wait_as_with_0_14)
-        mistake.roll_back(self.site)
-        self.check(*self.site.check_end())
 
     def test_a_new_machine_with_a_lost_name_is_pointed_out_and_can_be_recovered(self):
         site = self.site

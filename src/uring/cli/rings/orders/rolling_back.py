@@ -149,10 +149,9 @@ class _Command:
         if self._has_order(state) and self._vnode in state.all_missing:
             self._give_up(state, result)
             return
-        completed = state.record.rolled_back
         if self._has_order(state):
             self._show_outcome(state, {**result, "undo": None})
-        elif completed is None or (self._vnode, self._generation) in completed:
+        elif (self._vnode, self._generation) in (state.record.rolled_back or ()):
             self._show_success(state, result, self._owner.wait_for_swap(state))
         else:
             raise Stop(
