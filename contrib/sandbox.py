@@ -14,7 +14,7 @@ from shutil import which
 NEEDED = ("unshare", "nsenter", "setpriv", "mount", "ip")
 """Commands of util-linux and iproute2.  Without iptables only faults of networks are skipped."""
 
-INSIDE = "URING_SANDBOX"
+INSIDE = "IN_URING_SANDBOX"
 """Set in the environment of a run that has its namespaces."""
 
 
