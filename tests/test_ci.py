@@ -108,6 +108,7 @@ class RunScriptTests(RunScriptTestCase):
         self.assertEqual(self.calls(done), ["", "-j1 program hardware", "--slow"])
         self.assertEqual(done.stdout.splitlines()[-1], "9 passed, 0 failed, 1 skipped")
 
+    @slow
     def test_heaviest_modules_are_printed_and_all_are_kept(self):
         quick = [Result(f"m{it}.Tests.test_a", PASSED, cpu_seconds=it) for it in range(30)]
         slow_test = Result("m1.Tests.test_b", PASSED, seconds=70, cpu_seconds=50)
@@ -118,6 +119,7 @@ class RunScriptTests(RunScriptTestCase):
         self.assertIn("\n".join([*table[:21], "== in total"]), done.stdout)
         self.assertRegex(done.stdout, r"\d+ s +\d+ CPU s  bin/test --slow")
 
+    @slow
     def test_failed_installation_fails_the_run(self):
         done = self.run_ci("true", installer="exit 100")
         self.assertEqual(done.returncode, 100)

@@ -10,6 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.cli.base import CommandTestCase
+from tests.selection import slow
 from tests.support.job_keys import timer_keys
 from tests.support.waiting import wait_until
 from uring.cli.main import main
@@ -42,6 +43,7 @@ class RequestTests(CommandTestCase):
         self.assertGreater(for_one, 1)  # reading the metrics is one request
         self.assertLess(for_all, for_one + 3)
 
+    @slow
     def test_items_that_share_a_partition_are_each_listed_with_its_owner(self):
         bots, keys = self.client.assignments("bots"), PartitionKeys("assignments:bots")
         names = "abcdefgh"

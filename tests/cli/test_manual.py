@@ -6,6 +6,7 @@ import re
 from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from uring.cli import manual
 from uring.cli.exit_codes import FAILED, NOT_FOUND, Stop
 from uring.cli.main import main
@@ -47,6 +48,7 @@ class DocsTests(SynchronousTestCase):
         }.items():
             self.assertIn(suggested, self.docs(name, code=NOT_FOUND))
 
+    @slow
     def test_comments_are_hidden(self):
         shown = [name for name in manual.pages() if re.search("(?m)^ *<!--", manual.read(name))]
         self.assertEqual(shown, [])

@@ -144,6 +144,7 @@ class BrowserTests(ProcessTestCase):
         ways = ("text", "no-cors", "json", "beacon", "socket", "form")
         return [way for way in ways if await client.get(f"by-{way}") is not None]
 
+    @slow
     async def test_foreign_page(self) -> None:
         """A page of another origin can neither read nor write, by any means that it has."""
         client = await self.node()

@@ -51,6 +51,7 @@ async def watch_keys(page) -> None:
 class PageTests(BrowserTestCase):
     """How the page looks."""
 
+    @slow
     async def test_page(self) -> None:
         """Members, ring and keys are there, and whatever is markup stays a text."""
         name = f"Orders {EVIL}"[:60]

@@ -157,6 +157,7 @@ class UpTests(TestCase):
         self.up(free_ports(3)[0], "-d", "copy")
         self.assertIn("hello", self.shell(f"{uring} get greeting"))
 
+    @slow
     def test_secure_cluster_starts_and_stops(self) -> None:
         port = free_ports(3)[0]
         process, printed = self.up(port, "--secure")

@@ -40,6 +40,7 @@ class ReaderTests(ReaderTestCase):
     def refuse(self, page, reason):
         self.assertIn(reason, str(self.assertRaises(WrongPage, self.read, page)))
 
+    @slow
     def test_stop_interrupts_only_the_named_command_and_waits_for_it(self):
         page = TWO_SERVERS + "<!-- stop: one -->\n```bash\ntest -f one.stopped\n```"
         self.assertEqual(self.stopped(self.read(page)), ["one"])
@@ -48,6 +49,7 @@ class ReaderTests(ReaderTestCase):
         page = TWO_SERVERS + "<!-- kill: one; stop: two; terminal: two -->\n"
         self.assertEqual(self.stopped(self.read(page + "```text\ntwo has stopped\n```")), ["two"])
 
+    @slow
     def test_a_name_must_fit_exactly_one_running_command(self):
         for name in ("server.py", "three"):
             self.refuse(f"{TWO_SERVERS}<!-- stop: {name} -->\n```bash\ntrue\n```", "exactly one")

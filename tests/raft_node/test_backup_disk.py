@@ -8,6 +8,7 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest
 
 from tests.raft_node.periodic_backups import HOUR, PeriodicTestCase
+from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.core.diagnosis.findings import Kind
 from uring.raft_node.backup.schedule import RESCAN_SECONDS
@@ -60,6 +61,7 @@ class BackupDiskTests(PeriodicTestCase):
         self.restart()
         self.assertIn(Kind.FAILING_BACKUPS, self.findings())
 
+    @slow
     def test_the_printed_command_accepts_the_datas_disk(self):
         command = self.lose_disk().partition("run: ")[2]
         subprocess.run(command, shell=True, check=True, timeout=WAIT_SECONDS)

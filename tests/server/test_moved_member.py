@@ -57,6 +57,7 @@ class MoveTestCase(TestCase):
 
 
 class CopyTests(MoveTestCase):
+    @slow
     async def test_a_copy_is_refused_at_another_address_and_the_original_still_starts(self):
         _, member = await self.form()
         await member.stopService()

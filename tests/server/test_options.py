@@ -3,6 +3,7 @@
 from twisted.python.usage import UsageError
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.server.command_line import parse
 from uring.core.mring.model import SIZE_MAX
 
@@ -195,6 +196,7 @@ class NumberTests(SynchronousTestCase):
         error = self.assertRaises(UsageError, parse, "127.0.0.1:8082")
         self.assertIn("-p HOST:PORT", str(error))
 
+    @slow
     def test_backups(self) -> None:
         """Backups go to a directory that is not lost with the data."""
         found = parse("--backup-dir", "b", "--backup-interval-s", "60", "--backup-keep", "1")

@@ -67,6 +67,7 @@ class RecoverTests(SynchronousTestCase):
         self.assertIn("ends with entry 5 of term 3", output)
         self.assertIn(f"Something listens at {address}", output)
 
+    @slow
     def test_survivor_is_alone_and_keeps_all_it_has(self) -> None:
         """The survivor votes alone, in a new term and cluster, with every entry of its log."""
         self.assertEqual(main(["--id", "1", "--data-dir", str(self.path), "--yes"]), 0)

@@ -7,6 +7,7 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.platforms.features import needs_procfs
+from tests.selection import slow
 from tests.server.survivor import fill
 from tests.support.disk import JOURNAL_BYTES
 from uring.cli.commands.recover import recover
@@ -83,6 +84,7 @@ class DynamicUserTests(SynchronousTestCase):
         options.parseOptions(words)
         return options.settings
 
+    @slow
     def test_check_config(self) -> None:
         """The directories can be used; errors name the path that was given."""
         from twisted.internet import reactor

@@ -111,6 +111,7 @@ class ProblemsTests(SynchronousTestCase):
         self.assertIsNone(backup_problem(options.settings))
         self.assertEqual(list(place.iterdir()), [])
 
+    @slow
     def test_an_unwritable_backup_directory_is_reported_with_a_remedy(self) -> None:
         options = Options()
         options.parseOptions(["-d", str(self.data), "--backup-dir", str(self.base)])

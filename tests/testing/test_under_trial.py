@@ -21,6 +21,7 @@ class FreshNodeTests(TestCase):
     async def job(self, run):
         self.runs.append(run)
 
+    @slow
     async def test_advance_runs_a_timer(self):
         timers = self.client.timers("reminders")
         await timers.set("ada", after=86400)
@@ -37,6 +38,7 @@ class FreshNodeTests(TestCase):
         await self.node.advance(days=365)
         self.assertEqual(len(self.runs), 1)
 
+    @slow
     async def test_advance_still_blocks_for_a_blocking_client(self):
         await self.client.put("the reactor", "runs")
         with BlockingClient() as client:
@@ -71,6 +73,7 @@ class RunningNodeTests(TestCase):
                 await node.resume()
                 self.assertEqual(await client.get("color"), "red")
 
+    @slow
     async def test_it_leaves_the_reactor_to_trial(self):
         await self.check()
         await self.check()  # now, the reactor is running

@@ -61,6 +61,7 @@ class DurationTests:
         with client.election("e", LONG).campaign("me", LONG), client.group("g", LONG).join("me"):
             pass
 
+    @slow
     def test_workers_take_timedeltas(self):
         started = SimpleQueue()
 

@@ -246,6 +246,7 @@ class RingTests(RingFixture):
         self.assertEqual(len(second_data.data), SIZE // 2)
         self.assert_intact(first_data, second_data)
 
+    @slow
     def test_a_worker_without_a_directory_hands_over_as_it_exits(self):
         self.new_ring(hold=False)
         second_data = Pieces()

@@ -27,6 +27,7 @@ class TypedDataTests:
         self.assertRaises(TypeError, timers.set_many, {"a": {"after": 0, "data": Hook("7")}})
         self.assertEqual(timers.list(), [])
 
+    @slow
     def test_stored_data_that_does_not_fit_fails_the_attempt_until_it_is_retried(self):
         self.client.timers("hooks").set("a", after=0, data={"url": "u"})
         timers = self.client.timers("hooks", data_type=Hook)

@@ -138,6 +138,7 @@ class HangingTests(FleetTestCase):
         self.clock.run_for(2.5)
         self.failureResultOf(waiting, CancelledError)
 
+    @slow
     def test_stuck_job_kills_its_process_if_asked(self):
         self.behaviour["job"] = HANG
         self.assertEqual(self.supervise(lambda it: self.start(it, on_stuck="kill"), 3, 15), 3)

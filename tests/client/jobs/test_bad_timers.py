@@ -310,6 +310,7 @@ class AttemptTests(LoggingTestCase):
         self.assertEqual(self.get("bad").error, GIVEN_UP)
         self.assertLogged("'bad' of 'set' is given up")
 
+    @slow
     def test_isolated_job_that_hangs_holds_others_back_for_a_limited_time(self):
         self.behaviour["hangs"] = SLEEP
         self.store("hangs", Record("id", 0, 0, ONCE, attempts=3, crashes=3))

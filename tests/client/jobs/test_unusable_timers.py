@@ -21,6 +21,7 @@ class UnusableTimerTests(LoggingTestCase):
             self.done(self.timers.cancel(name))
         self.assertEqual(self.problems_after(11, worker), [])
 
+    @slow
     def test_timer_in_an_unknown_zone_is_not_reported_before_it_is_late(self):
         self.store("a", Record("id", 30_000, 30_000, MARS))
         worker = self.worker()

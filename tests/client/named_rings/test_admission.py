@@ -33,6 +33,7 @@ class AdmissionTests(CopyScenario):
         self.resources.vnode_tasks.expect([FOREIGN])
         self.assert_waits(FOREIGN)
 
+    @slow
     def test_a_block_waits_while_the_ring_is_unknown_or_has_another_size(self):
         follower = self.resources.follower
         record = follower.state.record

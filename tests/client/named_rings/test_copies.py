@@ -57,6 +57,7 @@ class HandoffTests(CopyScenario):
         self.assertEqual(self.stored(self.a).keys(), self.a.vnodes)
         self.assertEqual([each.copies for each in self.state().vnodes], [()] * SIZE)
 
+    @slow
     def test_transfers_are_confirmed_while_another_handoff_is_stuck(self):
         worker = self.enter(self.a)
         self.fill(self.a, 1)
@@ -244,6 +245,7 @@ class DirectoryTests(CopyScenario):
         self.assertEqual(self.result(self.ring.kept_copies("a")).keys(), self.b.vnodes)
         self.assertEqual((self.state().suspended, self.stored(self.a).keys()), (0, ALL))
 
+    @slow
     def test_a_frozen_worker_exits_when_a_copy_of_its_disk_has_replaced_it(self):
         frozen = self.enter(self.a)
         self.a.process.pause(4 * TTL)
@@ -361,6 +363,7 @@ class UnknownDataTests(CopyScenario):
 class DisposableDataTests(CopyScenario):
     hold = False
 
+    @slow
     def test_a_later_worker_joins_despite_its_data_and_drops_it(self):
         self.b.disk.data[LAST] = (2,)
         self.enter(self.a)

@@ -75,6 +75,7 @@ class DrainTests(Scenario):
         self.assertTrue(self.logged("a serving block is still open"))
         self.settle()
 
+    @slow
     def test_a_drain_that_its_connection_ends_is_not_blamed_on_the_blocks(self):
         self.begin(self.block(LAST, 20.0))
         self.start(self.b)

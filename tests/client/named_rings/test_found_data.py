@@ -69,6 +69,7 @@ class NewDirectoryTests(FoundScenario):
         self.assertEqual((self.b.vnodes, self.stored(self.b)), ({2, 3}, files))
         self.assertEqual(self.kept(self.b), {})
 
+    @slow
     def test_an_empty_disk_is_advised_to_restore_a_backup_before_abandoning(self):
         self.lose(self.b)
         self.assertRegex(self.refusal(self.b), "restore a backup.*ring abandon")
@@ -223,6 +224,7 @@ class LeftoverTests(FoundScenario):
         self.until(lambda: self.kept(self.a) == kept)
         self.assertEqual(self.stored(self.a)[2], LEFTOVERS)
 
+    @slow
     def test_they_do_not_delay_the_vnodes_of_an_abandoned_worker(self):
         self.lose(self.b)
         self.result(self.ring.abandon("b"))
@@ -261,6 +263,7 @@ class OldFormatTests(FoundScenario):
         self.until(lambda: len(self.a.vnodes) == SIZE)
         self.assertEqual(self.stored(self.a), dict.fromkeys(range(SIZE), (1,)))
 
+    @slow
     def test_a_new_directory_with_restored_files_needs_an_upgraded_ring(self):
         self.put(self.b, self.lose(self.b))
         self.assertIn("it needs an upgraded ring", self.refusal(self.b))
@@ -301,6 +304,7 @@ class AbandonTests(FoundScenario):
 class DisposableDataTests(FoundScenario):
     hold = False
 
+    @slow
     def test_a_storage_needs_no_has_data(self):
         self.patch(Storage, "has_data", property())
         self.enter(self.c)

@@ -41,6 +41,7 @@ class OrderTests(Scenario):
         self.source.finish_swap.side_effect = None
         self.result(enter(worker, 1, timeout=5))
 
+    @slow
     def test_a_rollback_that_is_cancelled_during_its_drain_revokes_no_block(self):
         async def block():
             async with worker.serving(vnode=0):

@@ -90,6 +90,7 @@ class FilesInUseTests(Scenario):
         self.settle()
         self.assertTrue(self.logged("has recovered"))
 
+    @slow
     def test_the_wait_ends_with_the_lease_of_the_target(self):
         self.start_waiting()
         self.stop(self.b)

@@ -114,6 +114,7 @@ class LossTests(PartitionsTestCase):
         self.begin("b")
         self.assertEqual(self.loads(), {"b": 8})
 
+    @slow
     def test_keep_on(self) -> None:
         """With ``keep_on``, work continues until a node says that the lease has ended."""
         self.begin("a", keep_on=True)

@@ -234,6 +234,7 @@ class SharingTests(RateLimitTestCase):
         self.clock.run_for(30)
         self.assertEqual(self.stored(), [])
 
+    @slow
     def test_postponed_job_sleeps_through_a_pause(self):
         attempts = []
         self.done(self.limit().pause(100))

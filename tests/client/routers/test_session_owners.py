@@ -105,6 +105,7 @@ class OutageTests(SessionScenario):
         self.until(lambda: b.has_joined and len(b.membership.workers) == 1)
         self.assertFalse(b.owners._processes.is_unlisted(a.tag))
 
+    @slow
     def test_a_worker_that_starts_in_an_outage_waits_for_the_others_to_register_again(self):
         a = self.join("a")
         self.world.turn_off(1)

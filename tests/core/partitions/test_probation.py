@@ -59,6 +59,7 @@ class BadPartitionTests(SynchronousTestCase):
         self.assertEqual((aside(fleet), len(fleet.served())), ([5], 15))
         self.assertLessEqual(len(fleet.crashes), 7)
 
+    @slow
     def test_a_single_worker_sets_a_crashing_partition_aside(self):
         fleet = with_bad(5, workers=1)
         fleet.run(40)

@@ -12,6 +12,7 @@ from tests.integrations.asgi.support import (
     eventually,
     wait_for_disconnect,
 )
+from tests.selection import slow
 from uring.integrations.asgi.claims import Claims, keep_for_caller
 
 
@@ -35,6 +36,7 @@ class ClaimTests(RouterTestCase):
     async def test_a_socket_without_a_key_keeps_what_it_has_claimed_while_it_is_open(self):
         await self.assertKeptWhileOpen(await self.begin())
 
+    @slow
     async def test_a_socket_with_a_key_keeps_what_it_has_claimed_while_it_is_open(self):
         await self.assertKeptWhileOpen(await self.begin("/rooms/k/session"))
 

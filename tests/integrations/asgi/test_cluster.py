@@ -27,6 +27,7 @@ class OutageTests(RouterTestCase):
             await worker.app.claim("k")
         self.assertEqual((await worker.shut_down()).sent[1]["type"], "lifespan.shutdown.complete")
 
+    @slow
     async def test_a_worker_joins_once_its_cluster_is_reachable(self):
         with self.behind_proxy().down():
             worker = await self.serve(self.router(self.application("a")))

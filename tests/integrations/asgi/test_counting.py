@@ -119,6 +119,7 @@ class RouterTests(Reporting, RouterTestCase):
         await self.report_of(worker, lambda it: "pattern" not in [each.kind for each in it.notices])
         self.assertEqual(self.log.count("Does the pattern"), 1)
 
+    @slow
     async def test_a_key_of_a_worker_without_reports_shows_that_the_pattern_matches(self):
         worker = await self.worker("a")
         older = await self.worker("b")

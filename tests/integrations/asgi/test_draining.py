@@ -203,6 +203,7 @@ class DrainingRouterTests(RouterTestCase):
 
 
 class RelayTests(SessionTestCase):
+    @slow
     async def test_only_the_entry_of_a_forwarded_socket_counts_as_relaying(self):
         owner, entry = await self.pair()
         await owner.socket("/", headers=self.session).message(0)

@@ -122,6 +122,7 @@ class StayTests(RouterTestCase):
     async def test_without_lifespan_and_idle_accepted_and_redirected_keys_stay(self):
         self.assertEqual(await self.kept_statuses(lifespan=None), ["200", "303"])
 
+    @slow
     async def test_keys_with_a_lifespan_end(self):
         self.assertEqual(await self.kept_statuses(), [])
 
@@ -138,6 +139,7 @@ class DoctorTests(RouterTestCase):
     async def problems(self):
         return [each.value async for each in self.client.keys(PREFIX)]
 
+    @slow
     async def test_the_doctor_learns_only_of_the_third_failure_for_strangers(self):
         worker = await self.worker()
         for _ in range(2):

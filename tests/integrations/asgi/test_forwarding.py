@@ -29,6 +29,7 @@ from uring.integrations.asgi.exchange import BrokenResponse
 
 
 class MessageTests(RouterTestCase):
+    @slow
     async def test_the_owners_state_replaces_whatever_the_entrys_scope_has(self):
         scopes = []
 
@@ -55,6 +56,7 @@ class MessageTests(RouterTestCase):
             (await entry.request("/rooms/k/echo", "POST", b"inflated")).text, "inflated"
         )
 
+    @slow
     async def test_trailers_follow_the_body(self):
         messages = [
             {**start(), "trailers": True},
@@ -80,6 +82,7 @@ class MessageTests(RouterTestCase):
         neighbor.say({"type": "websocket.receive", "text": "here"})
         self.assertEqual((await neighbor.message(1))["text"], "here")
 
+    @slow
     async def test_an_oversized_message_from_the_application_raises_there(self):
         @self.view
         async def shout(scope, receive, send):

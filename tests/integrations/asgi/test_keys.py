@@ -73,6 +73,7 @@ class OwnedTests(RouterTestCase):
                 await worker.app.claim("new")
             self.assertIn(text, str(raised.exception))
 
+    @slow
     async def test_a_claim_normalizes_and_checks_its_key(self):
         worker = await self.worker(key="/rooms/{key:int}")
         self.assertEqual((await worker.app.claim("07")).key, "7")
@@ -93,6 +94,7 @@ class OwnedTests(RouterTestCase):
         may_end.set()
         await self.released("k")
 
+    @slow
     async def test_a_lost_key_cancels_its_task_and_waits_for_its_cleanup(self):
         async def work():
             try:

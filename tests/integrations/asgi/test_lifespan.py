@@ -86,6 +86,7 @@ class ProtocolTests(LifespanTestCase):
         self.assertIn("change listen=", await self.failed_startup(router))
         self.assertEqual(self.events, ["startup", "shutdown"])
 
+    @slow
     async def test_a_failing_shutdown_is_reported_after_the_keys_have_ended(self):
         worker = await self.worker(app=self.api("shutdown"))
         await worker.app.claim("k")

@@ -142,6 +142,7 @@ class RequestKeyTests(RouterTestCase):
         await worker.request(f"{root}/rooms/x")
         self.assertEqual(self.events[:1], ["start x"])
 
+    @slow
     async def test_the_root_path_is_found_behind_middleware_that_copies_the_scope(self):
         class Copying:
             def __init__(self, inner):

@@ -133,6 +133,7 @@ class DisconnectTests(RelayTestCase):
         self.say_much_and_leave(await self.entry.open_socket("/rooms/k/tick"))
         await eventually(lambda: "refused" in self.events)
 
+    @slow
     async def test_a_slow_reader_gets_all_messages_and_the_close_code(self):
         @self.view
         async def read(scope, receive, send):

@@ -184,6 +184,7 @@ class MoveTests(EndingTestCase):
         await request
         await self.assertDumpedAfterThread(blocker)
 
+    @slow
     async def test_a_request_that_gives_up_during_a_move_is_told_so(self):
         self.held_view()
         first = await self.worker(shutdown_timeout=0)
@@ -311,6 +312,7 @@ class LossTests(EndingTestCase):
         await self.client.revoke(owners_of(entry).identity.lease)
         self.assertEqual((await socket).sent[-1]["type"], "websocket.close")
 
+    @slow
     async def test_a_lost_key_waits_for_an_abandoned_post_which_is_reported(self):
         self.patch(endings, "LOST_SECONDS", 0)
         release = self.held_view()

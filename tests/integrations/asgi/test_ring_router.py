@@ -84,6 +84,7 @@ class ForwardingTests(RingRouterTestCase):
             self.assertEqual((await worker.request(f"/rooms/{key}")).status, 200)
         self.assertEqual(self.events, ["start x", "start y", "end y", "start z"])
 
+    @slow
     async def test_a_worker_whose_keys_are_all_in_use_refuses_another_one(self):
         worker = await self.worker(max_keys=1)
         socket = await worker.open_socket("/rooms/x")
@@ -91,6 +92,7 @@ class ForwardingTests(RingRouterTestCase):
         self.assertIn("max_keys", worker.notices)
         await self.assertEchoes(socket)
 
+    @slow
     async def test_a_full_worker_waits_for_a_key_that_is_ending(self):
         @asynccontextmanager
         async def lifespan(owned):
@@ -416,6 +418,7 @@ class StartupTests(RingRouterTestCase):
         self.assertIn("uring ring size --ring rooms", await self.failure("a"))
         self.assertEqual((await (await self.worker("a")).request(PATH)).text, "a")
 
+    @slow
     async def test_a_directory_in_use_fails_the_startup_and_names_the_option(self):
         worker = await self.worker("a")
         self.patch(stored_state, "LOCK_SECONDS", 0.2)
@@ -433,6 +436,7 @@ class StartupTests(RingRouterTestCase):
         await previous.shut_down()
         self.assertEqual((await (await starting).request(PATH)).text, "a")
 
+    @slow
     async def test_a_root_of_another_worker_fails_the_startup(self):
         await self.worker("a")
         self.assertIn("its own root", await self.failure("b", storage=self.storages["a"]))
@@ -450,6 +454,7 @@ class StartupTests(RingRouterTestCase):
         await client.get("anything")
         self.assertIn("uring ring size", await self.failure("a", client=client))
 
+    @slow
     async def test_after_a_join_is_refused_in_the_background_requests_fail_without_waiting(self):
         async def refuse(membership):
             await membership._resources.follower.read()  # fails until the cluster is reachable
@@ -488,6 +493,7 @@ class StartupTests(RingRouterTestCase):
             await worker.app.leave()
         self.assertEqual((await worker.shut_down()).sent[1]["type"], "lifespan.shutdown.complete")
 
+    @slow
     async def test_a_worker_joins_once_its_cluster_is_reachable(self):
         self.patch(ring_owners, "CONTACT_SECONDS", 0.05)
         proxy = self.enterContext(TcpProxy(int(self.endpoint.rpartition(":")[2])))

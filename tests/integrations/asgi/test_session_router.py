@@ -26,6 +26,7 @@ class SessionTests(SessionTestCase):
         self.assertEqual(await self.workers_of(entry, MANY, "POST", []), {"a", "b"})
         self.assertEqual(await self.workers_of(entry, MANY, "GET", []), {"b"})
 
+    @slow
     async def test_the_application_sees_only_its_own_id_and_no_ownership(self):
         @self.view
         async def show(scope, receive, send):
@@ -54,6 +55,7 @@ class SessionTests(SessionTestCase):
         self.assertIn("on purpose", self.log)
         self.assertNotIn("confidential", self.log)
 
+    @slow
     async def test_a_forged_cookie_starts_one_session_for_all_parallel_requests(self):
         workers = await self.pair()
         for value in (b"0123456789abcdef.1", b"\xff", b"."):
@@ -61,6 +63,7 @@ class SessionTests(SessionTestCase):
             found = [await self.workers_of(each, 5, "POST", headers) for each in workers]
             self.assertIn(found, ([{"a"}, {"a"}], [{"b"}, {"b"}]))
 
+    @slow
     async def test_a_session_starts_again_if_its_port_refuses_the_connection(self):
         owner, entry = await self.pair()
         owner.app._worker().owners._port.close()
@@ -68,6 +71,7 @@ class SessionTests(SessionTestCase):
         self.assertEqual(response.text, "b")
         self.assertNotEqual(cookie_of(response), self.session)
 
+    @slow
     async def test_a_session_starts_again_if_its_port_has_another_tag(self):
         owner, entry = await self.pair()
         owner.app._worker().owners.tag = "0" * 16
@@ -85,6 +89,7 @@ class SessionTests(SessionTestCase):
         self.assertEqual((await socket.message(1))["text"], "hello")
         self.assertEqual((await entry.request("/", headers=self.session)).text, "a")
 
+    @slow
     async def test_a_router_cannot_join_under_the_name_of_a_session_router(self):
         await self.worker()
         other = await self.serve(RouterTestCase.router(self, self.application("b")))
@@ -103,6 +108,7 @@ class StopTests(SessionTestCase):
         await owner.shut_down()
         self.assertEqual(await self.workers_of(entry, 1, headers=self.session), {"b"})
 
+    @slow
     async def test_a_stop_interrupts_a_call_and_then_cancels_it(self):
         @self.view
         async def hang(scope, receive, send):

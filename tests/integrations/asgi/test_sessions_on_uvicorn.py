@@ -23,6 +23,7 @@ class UvicornTests(SessionTestCase):
         logging.getLogger("uvicorn").addHandler(self._log)
         self.addCleanup(logging.getLogger("uvicorn").removeHandler, self._log)
 
+    @slow
     async def test_a_request_keeps_its_session_and_passes_its_exception_on(self):
         @self.view
         async def show(scope, receive, send):
@@ -42,6 +43,7 @@ class UvicornTests(SessionTestCase):
             self.assertRegex(self.log, "(?s)Exception in ASGI application.*on purpose")
             self.assertEqual(router._worker().owners._sessions.uses, {})
 
+    @slow
     async def test_a_stop_closes_a_socket_and_refuses_later_requests(self):
         router = self.router(self.application("a"))
         async with serving(router) as server:

@@ -30,6 +30,7 @@ class StoppingTests(RouterTestCase):
 
         return may_end
 
+    @slow
     async def test_the_signal_releases_idle_keys_and_still_reaches_the_server(self):
         received = []
 
@@ -60,6 +61,7 @@ class StoppingTests(RouterTestCase):
         await owner.shut_down()
         self.assertIn("it saved 1 key; it cut nothing", self.log)
 
+    @slow
     async def test_an_entry_logs_the_forwarded_request_that_it_cuts(self):
         may_end = self.add_slow_view()
         owner, entry = await self.pair(shutdown_timeout=0)
@@ -70,6 +72,7 @@ class StoppingTests(RouterTestCase):
         may_end.set()
         self.assertIn("it cut 1 request, because shutdown_timeout=0 ran out", self.log)
 
+    @slow
     async def test_libraries_still_find_the_server_through_its_signal_handler(self):
         server = SimpleNamespace(received=[])
         handler = MethodType(lambda self, number, frame: self.received.append(number), server)

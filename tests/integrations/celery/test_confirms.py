@@ -7,6 +7,7 @@ from kombu.transport import pyamqp
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.integrations.celery.support import BeatTestCase
+from tests.selection import slow
 from uring.integrations.celery import base_scheduler
 from uring.integrations.celery.broker import connect_once, lacks_confirms
 
@@ -46,6 +47,7 @@ class ConnectionTests(SynchronousTestCase):
 
 
 class StartupTests(BeatTestCase):
+    @slow
     def test_beat_warns_once_if_confirms_are_turned_off(self):
         self.patch(pyamqp.Transport, "Connection", Mock())
         self.patch(base_scheduler, "log", Mock())

@@ -42,6 +42,7 @@ class EagerTests(SynchronousTestCase):
         node.advance(hours=1)
         self.assertEqual(self.calls, [(1, task_id)])
 
+    @slow
     def test_advance_raises_the_error_of_a_task_with_task_eager_propagates(self):
         node = self.enterContext(fresh_node())
         self.app.conf.task_eager_propagates = True

@@ -114,6 +114,7 @@ class FailureTests(BeatTestCase):
         self.assertEqual(self.world.tasks(), [("a", 80), ("a", 100)])
         self.assertEqual([each.id == failed.id for each in self.world.sent], [True, False])
 
+    @slow
     def test_failed_send_is_reported_until_any_beat_has_sent_the_task(self):
         cut_off = self.beat({"a": 60})
         other = self.beat({"a": 60})
@@ -266,6 +267,7 @@ class OperatorTests(BeatTestCase):
         three = START.replace(hour=18, second=0).timestamp()
         self.assertEqual(self.listed()["celery/shop/b"]["next"], three)
 
+    @slow
     def test_times_during_a_pause_are_skipped(self):
         """The times during a pause are skipped."""
         beat = self.beat({"a": crontab()})

@@ -228,6 +228,7 @@ class ReportTests(DivergenceTestCase):
         with self.node.unreachable():
             self.assertEqual(self.program().health(), Health([]))
 
+    @slow
     def test_sets_that_the_token_may_not_read_are_named_and_hide_no_other(self):
         self.change()
         self.commit(self.database.timers("secret").set, "a", **LATER)

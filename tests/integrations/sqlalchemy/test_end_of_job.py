@@ -41,6 +41,7 @@ class EndOfJobTestCase(OutboxTestCase):
 
 
 class GiveUpTests(EndOfJobTestCase):
+    @slow
     def test_atomic_callback_takes_effect_once_and_does_not_block_the_retry(self):
         attempts = []
         queue_result = OwnRelease.queue_result

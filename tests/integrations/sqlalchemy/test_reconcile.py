@@ -132,6 +132,7 @@ class RepairTests(ReconcileTestCase):
         self.assertEqual(self.stored(), {"lost": 1, "other": 2})
         self.assert_agree()
 
+    @slow
     def test_items_are_repaired(self):
         accounts = self.database.assignments("accounts")
         Base.metadata.create_all(self.engine)

@@ -101,6 +101,7 @@ class StateTests(WorkerTestCase):
         with mock.patch.object(TimerEntries, "read", finish_after_the_comparison):
             self.assertEqual(self.listed(apply=True), {"running": "missing"})
 
+    @slow
     def test_timer_of_a_dead_worker_counts_as_retrying(self):
         self.plain.set("a", after=0)
         self.claim_for_dead_worker("a")

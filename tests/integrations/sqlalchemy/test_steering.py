@@ -16,6 +16,7 @@ class BlockingTests(OutboxTestCase):
         self.relay()
         self.assertEqual(self.stored(), {"b": None})
 
+    @slow
     def test_cancel_many_works_on_a_full_cluster(self):
         self.plain.set_many({name: {"after": 60} for name in ("a/stored", "a/both", "a/gone")})
         with full_cluster():

@@ -18,6 +18,7 @@ async def nothing(*arguments, **options):
 
 
 class BlockingTests(OutboxTestCase):
+    @slow
     def test_handler_gets_typed_data_and_no_session(self):
         hooks = self.database.timers("hooks", data_type=Hook)
         seen = []
@@ -79,6 +80,7 @@ class AsyncioTests(AsyncTestCase):
             await self.until(self.names, [])
         self.assertEqual(seen, ["b"])
 
+    @slow
     @in_loop
     async def test_handler_runs_while_the_database_hangs(self):
         seen = self.add_handler()

@@ -84,6 +84,7 @@ class BlockingTests(OutboxTestCase):
         pool.submit(self.database.run)
         self.assertEqual(calls.get(timeout=WAIT_SECONDS), "a")
 
+    @slow
     def test_advance_waits_for_a_timer_that_was_set_during_an_outage(self):
         calls = []
         self.timers.handler(atomic=False)(lambda run: calls.append(run.timer))

@@ -288,6 +288,7 @@ def evolved(hard: HardState) -> tuple[int, int]:
 
 
 class StoreTests(SynchronousTestCase):
+    @slow
     @property_test
     def test_power_cuts(self) -> None:
         """See :class:`PowerMachine`."""

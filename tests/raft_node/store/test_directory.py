@@ -35,6 +35,7 @@ class CrashNow(BaseException):
 
 
 class DocumentTests(DirectoryTestCase):
+    @slow
     def test_stopped_node(self) -> None:
         """The program in docs/internals/disk.md reads the whole database of a stopped node."""
         directory = self.open(self.base / "raft-leveldb-1")

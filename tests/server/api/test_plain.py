@@ -242,6 +242,7 @@ class SameAnswerTests(SiteTestCase):
         answer = await self._raw_answer(b"PUT", [b"Content-Range: bytes 5-5/6"])
         self.assertEqual((answer[0], self.engine.applied), (400, 0))
 
+    @slow
     async def test_no_header_gets_another_answer_on_the_fast_path(self) -> None:
         for field in ODD:
             answers = []

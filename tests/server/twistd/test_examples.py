@@ -49,6 +49,7 @@ class TacTests(TwistdTestCase):
     def example(self):
         return code_in(section("reference/plugin.md", "Services that use the node"))
 
+    @slow
     def test_a_child_saves_and_releases_its_lock_on_sigterm(self):
         self.check_last_write(self.example(), is_stopped=True)
 

@@ -84,6 +84,7 @@ class LinkTests(MessageTestCase):
         count = self.most_in_parallel(lambda: self.upload(bytes(size)), size / SLOW_RATE)
         self.assertLess(count * size / SLOW_RATE, bucket_store.SILENCE_SECONDS)
 
+    @slow
     def test_quick_small_uploads_do_not_make_a_slow_link_look_fast(self):
         self.most_in_parallel(lambda: self.upload(bytes(1000)), 0)
         self.assertEqual(self.most_in_parallel(self.upload, CHUNK_BYTES / SLOW_RATE), 1)
@@ -145,6 +146,7 @@ class LinkTests(MessageTestCase):
             self.store = open_store(URL)
             self.assertGreater(self.timeout_of_upload(size), 2 * size / SLOW_RATE)
 
+    @slow
     def test_silence_on_a_fast_link_is_noticed_after_a_minute(self):
         self.most_in_parallel(self.upload, 0)
         self.assertEqual(self.timeout_of_upload(3_000_000), 60)

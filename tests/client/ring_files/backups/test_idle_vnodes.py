@@ -75,6 +75,7 @@ class IdleTestCase(RoundTestCase):
 
 
 class WorkTests(IdleTestCase):
+    @slow
     def test_an_idle_round_has_two_requests_and_as_many_reads_as_for_one_vnode(self):
         self.settle()
         expected = [self.calls_in_a_round(FolderStore, each) for each in ("read", "list")]

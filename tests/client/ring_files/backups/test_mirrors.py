@@ -288,6 +288,7 @@ class OwedCheckTests(MirrorTestCase):
         self.clock.advance(10)
         self.assert_names_the_checked_state(self.back_up())
 
+    @slow
     def test_a_busy_database_is_checked_after_ten_minutes(self):
         for _ in range(5):
             self.clock.advance(COMPARISON_SECONDS / 6)

@@ -13,6 +13,7 @@ from tests.client.ring_files.backups.both_stores import for_both_stores
 from tests.client.ring_files.backups.mirror_support import changed_rows, update
 from tests.client.ring_files.backups.patch_support import SCATTER, PatchTestCase
 from tests.client.ring_files.backups.support import DAY, RING, BackupTestCase
+from tests.selection import slow
 from uring.cli import exit_codes
 from uring.cli.main import main
 from uring.cli.rings.orders.preview import Preview, Rollback
@@ -63,6 +64,7 @@ class DamageTests(PatchTestCase):
         (self.backup / "1" / self.entry().chunks[0].name).write_bytes(b"damaged")
         self.assert_reports("is damaged")
 
+    @slow
     def test_intact_objects_that_give_another_file_are_damage(self):
         entries = self.manifest().entries
         *chunks, first, second = entries["db"].chunks
@@ -77,6 +79,7 @@ class PreviewTests(PatchTestCase):
         rollback = Rollback(RING, str(self.backup), None, 1, (), state=state)
         return Preview(rollback, Patterns()).changes()["db"]
 
+    @slow
     def test_equal_content_in_other_objects_is_not_called_reverted(self):
         state = self.manifest().number
         while self.back_up().is_new:
@@ -89,6 +92,7 @@ class PreviewTests(PatchTestCase):
         self.back_up(update(10))
         self.assertEqual(self.change_since(state), "reverted")
 
+    @slow
     def test_a_newest_state_with_a_missing_chunk_is_called_reverted(self):
         state = self.manifest().number
         self.a.restart()

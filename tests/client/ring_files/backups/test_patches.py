@@ -124,6 +124,7 @@ class FallbackTests(PatchTestCase):
             counts.append(len(self.entry().patches))
         self.assertEqual(counts, [*range(2, 12), 0, 1])
 
+    @slow
     def test_a_journals_rollback_leaves_no_patch(self):
         self.back_up("PRAGMA journal_mode = delete")
         self.application.run(f"BEGIN; {SCATTER}")

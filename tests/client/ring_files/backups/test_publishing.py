@@ -336,6 +336,7 @@ class RecentStateTests(BackupTestCase):
         self.a.back_up()
         self.assertEqual(self.manifests(), [1, 2, 3])
 
+    @slow
     @folder_only
     def test_a_pass_reads_few_of_a_days_manifests(self):
         self.change(26, seconds=HOUR)

@@ -332,6 +332,7 @@ class RareCaseTests(RollbackTestCase):
         refusals = {"no match", "obstacle", "companion", "late obstacle", "late companion"}
         self.assertEqual(set(self.seen) & {*refusals, "swapped"}, set(outcomes.split(", ")))
 
+    @slow
     def test_the_advised_companion_needs_no_force_although_it_is_new(self):
         self.check("7.duckdb", "7.duckdb 7.duckdb.wal", "7.duckdb", "companion, swapped")
 
@@ -353,6 +354,7 @@ class RareCaseTests(RollbackTestCase):
     def test_a_folder_with_an_excluded_file_does_not_make_way_for_a_file(self):
         self.check("7", "7/ 7/a.log", "7", "late obstacle", exclude=("*.log",))
 
+    @slow
     def test_a_name_with_brackets_is_literal_also_if_only_the_last_backup_has_it(self):
         self.check("a1", "a1 a[1]", "a[1]", "swapped", force=True)
 

@@ -84,6 +84,7 @@ class SwapTests(SynchronousTestCase):
 
         self.patch(Path, "rename", refusing)
 
+    @slow
     def test_a_swap_is_undone_if_its_last_old_file_cannot_leave_also_after_a_restart(self):
         self.refuse_to_rename("uploads/7/late")
         with self.assertRaises(LoadRefused):

@@ -105,6 +105,7 @@ class PlantedFaultTests(VerificationTestCase):
         self.victim.write_bytes(b"small")
         self.check_all_faults()
 
+    @slow
     def test_an_empty_file_arrives_intact_or_is_refused(self):
         self.victim.touch()
         self.check_all_faults()

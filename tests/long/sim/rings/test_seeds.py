@@ -68,6 +68,7 @@ class RingSeedTests(SynchronousTestCase):
         gc.collect()
         self.flushLoggedErrors()
 
+    @slow
     def test_first_seeds_pass(self):
         for seed in range(2):
             self.assertEqual(simulate(seed, RINGS).problem, "", command(seed, RINGS))

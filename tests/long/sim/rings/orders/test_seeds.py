@@ -40,6 +40,7 @@ class OrderSeedTests(SynchronousTestCase):
     def assert_passes(self, seed):
         self.assertEqual(simulate(seed, ORDERS).problem, "", command(seed, ORDERS))
 
+    @slow
     def test_first_seed_passes(self):
         self.assert_passes(0)
 
