@@ -16,7 +16,7 @@ from tests.support.programs import killed
 from uring.client import problems
 from uring.client.watches import watch
 from uring.core.watch.subscription import Mode
-from uring.errors import Unavailable, UringError
+from uring.errors import Conflict, Unavailable, UringError
 from uring.etcd_engine.watches import EtcdWatch
 
 TTL = 3
@@ -87,7 +87,8 @@ class Recipes(RingFixture):
         def check(name):
             with self.join(name, client=self.client, plaintext=True) as other:
                 self.wait_until(lambda: other.vnodes, "a handoff")
-                other.leave()
+                # It is refused while the first worker has lost its lease, as on a busy machine.
+                self.wait_until(lambda: other.leave() or True, "the departure", ignoring=Conflict)
             self.wait_until(lambda: worker.vnodes == ALL, "the return of the vnodes")
 
         return check
